@@ -1,7 +1,7 @@
 //! The settings of the schema registry, and what they forbid.
 
-use chronik_core::metadata::ClusterVersion;
 use chronik_core::metadata::topic_names::SCHEMAS_TOPIC;
+use chronik_core::metadata::{Capability, ClusterVersion};
 
 use super::{BrokerConfig, ConfigLayers, HostPort, TopicConfig};
 
@@ -17,7 +17,7 @@ pub struct RegistryConfig {
 
 /// Fails while nodes of an earlier release may run. They would let clients write to the topic.
 pub(super) fn check_version(version: Option<ClusterVersion>) -> Result<(), String> {
-    let needed = ClusterVersion::INTEGRITY;
+    let needed = Capability::SchemaRegistry.since();
     if version.is_some_and(|it| it < needed) {
         return Err(format!(
             "{ENABLE} needs cluster version {needed}; finish the upgrade first"

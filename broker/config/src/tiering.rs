@@ -1,6 +1,6 @@
 //! The rules for the settings of tiered topics (KIP-405), and for turning them off (KIP-950).
 
-use chronik_core::metadata::{ClusterVersion, topic_names};
+use chronik_core::metadata::{Capability, topic_names};
 
 use super::{ConfigLayers, TopicConfig};
 
@@ -74,7 +74,7 @@ pub(super) fn check(
 }
 
 fn check_is_available(layers: &ConfigLayers, topic: &str) -> Result<(), String> {
-    let needed = ClusterVersion::OPERATIONS;
+    let needed = Capability::ObjectStorage.since();
     if topic_names::is_internal(topic) {
         Err(format!("{topic} is an internal topic"))
     } else if !layers.has_store() {
@@ -115,6 +115,7 @@ fn check_retention(retention: &Retention, is_copy_disabled: bool) -> Result<(), 
 #[cfg(test)]
 mod tests {
     use chronik_base::ids::NodeId;
+    use chronik_core::metadata::ClusterVersion;
     use chronik_core::metadata::Image;
 
     use super::*;

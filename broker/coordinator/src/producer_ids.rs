@@ -15,7 +15,7 @@ use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_base::io::rng::Rng;
 use chronik_core::metadata::mirror::{MirrorCommand, random_first_producer_id};
 use chronik_core::metadata::propose::{CommandError, propose};
-use chronik_core::metadata::{ClusterVersion, Command, MetadataPlane, Outcome, ProposeError};
+use chronik_core::metadata::{Capability, Command, MetadataPlane, Outcome, ProposeError};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio::sync::{mpsc, oneshot};
@@ -132,7 +132,7 @@ async fn allocate(
         let first = random_first_producer_id(rng.u64());
         first_outcome(metadata, &move_ids(first)).await?;
     }
-    let skipped = if image.cluster_version() >= ClusterVersion::INTEGRITY {
+    let skipped = if image.supports(Capability::RandomProducerIds) {
         rng.below(MAX_SKIPPED_IDS) as u32
     } else {
         0
@@ -185,6 +185,7 @@ async fn first_outcome(
 
 #[cfg(test)]
 mod tests {
+    use chronik_core::metadata::ClusterVersion;
     use std::sync::atomic::{AtomicBool, Ordering};
 
     use chronik_core::metadata::testing::{InMemoryMetadata, LeaderlessMetadata};

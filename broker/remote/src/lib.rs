@@ -3,7 +3,6 @@
 //! `docs/internals/object-storage.md` has the rules that comments cite by their number, and the order
 //! of the modules. A node starts [`Remote`].
 
-mod backoff;
 pub mod backup;
 pub mod check;
 mod commit;
@@ -28,6 +27,5 @@ mod test_leader;
 mod testing;
 pub mod upload;
 
-pub use backoff::Backoff;
 pub use context::RemoteContext;
 pub use service::{Remote, RemoteOptions, RemoteParts};

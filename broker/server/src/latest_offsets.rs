@@ -12,7 +12,7 @@ use chronik_base::ids::NodeId;
 use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_client::BrokerConnection;
 use chronik_client::offsets::list_latest_offsets_of_leader;
-use chronik_core::metadata::{ClusterVersion, Image, Node};
+use chronik_core::metadata::{Capability, Image, Node};
 use chronik_kafka::Broker;
 use futures::future::join_all;
 use tokio::sync::Mutex;
@@ -144,7 +144,7 @@ async fn ask_leader(
 ) -> Offsets {
     let mut offsets = Vec::with_capacity(partitions.len());
     let ask = async {
-        if leader.newest_version >= ClusterVersion::SECURITY {
+        if leader.newest_version.supports(Capability::PeerOffsets) {
             ask_as_node(broker, image, leader.id, partitions, &mut offsets).await
         } else {
             ask_as_client(leader, partitions, &mut offsets).await
@@ -208,6 +208,7 @@ async fn ask_as_client(
 
 #[cfg(test)]
 mod tests {
+    use chronik_core::metadata::ClusterVersion;
     use std::io::ErrorKind;
     use std::net::TcpListener;
 

@@ -371,7 +371,32 @@ impl Command {
             | Self::AlterAcls { .. }
             | Self::AlterScramCredentials { .. }
             | Self::AlterClientQuotas(_) => ClusterVersion::SECURITY,
-            _ => ClusterVersion::FIRST,
+            // No wildcard: a new command that passed for an old one would stop the nodes of earlier releases.
+            Self::RegisterNode { .. }
+            | Self::FenceNode { .. }
+            | Self::UnfenceNode { .. }
+            | Self::UnregisterNode { .. }
+            | Self::BeginStop { .. }
+            | Self::PrepareStop { .. }
+            | Self::EndStop { .. }
+            | Self::CreatePartitions { .. }
+            | Self::CompleteReassignment { .. }
+            | Self::SetConfigs { .. }
+            | Self::AllocateProducerIds { .. }
+            | Self::AcquireOperatorLease { .. }
+            | Self::AdmitMember { .. }
+            | Self::SetMemberVote { .. }
+            | Self::RemoveMember { .. }
+            | Self::ElectLeaders { .. }
+            | Self::CreateTopic(_)
+            | Self::DeleteTopic(_)
+            | Self::AlterPartition(_)
+            | Self::BeginReassignment(_)
+            | Self::CancelReassignment(_)
+            | Self::BeginDrain(_)
+            | Self::CancelDrain(_)
+            | Self::SetClusterVersion(_)
+            | Self::SetThrottle(_) => ClusterVersion::FIRST,
         }
     }
 

@@ -1,9 +1,9 @@
 //! Features whose level an administrator can change (KIP-584). Clients and coordinators choose their
 //! protocol by the level.
 
+use super::capability::Capability;
 use super::image::Image;
 use super::outcome::Refused;
-use super::topology::ClusterVersion;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Feature {
@@ -52,7 +52,7 @@ pub struct FeatureUpdate {
 impl Image {
     /// The finalized level of a feature. It is 0 while the cluster version has no features.
     pub fn feature_level(&self, feature: Feature) -> i16 {
-        if self.cluster_version < ClusterVersion::COORDINATORS {
+        if !self.supports(Capability::Coordinators) {
             return 0;
         }
         let level = self.feature_levels.get(&feature);
@@ -61,7 +61,7 @@ impl Image {
 
     pub fn check_feature_update(&self, update: FeatureUpdate) -> Result<(), Refused> {
         let current = self.feature_level(update.feature);
-        if self.cluster_version < ClusterVersion::COORDINATORS {
+        if !self.supports(Capability::Coordinators) {
             Err(Refused::ClusterVersionTooOld)
         } else if !(0..=update.feature.max_level()).contains(&update.level) {
             Err(Refused::UnsupportedFeatureLevel)

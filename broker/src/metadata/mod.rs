@@ -34,6 +34,7 @@ use chronik_base::ids::NodeId;
 pub mod audit;
 mod backup_check;
 pub mod balance;
+mod capability;
 pub mod codec;
 pub mod command;
 pub mod controller;
@@ -68,6 +69,7 @@ pub mod topic_names;
 pub mod topology;
 
 pub use backup_check::{BackupCheck, LostObject};
+pub use capability::Capability;
 pub use command::{
     AlterPartition, Command, ConfigChange, DirectoryReport, ElectionKind, Move, NewTopic,
     TopicPlacement,

@@ -9,8 +9,9 @@ use chronik_base::ids::{NodeId, TopicPartition};
 use imbl::{OrdMap, Vector};
 
 use super::balance::PlannedMove;
+use super::capability::Capability;
 use super::image::Image;
-use super::topology::{ClusterVersion, PartitionRegistration};
+use super::topology::PartitionRegistration;
 
 /// The most moves of one rebalance. They take about 500 KB of the metadata log.
 pub const MAX_PLANNED_MOVES: usize = 10_000;
@@ -133,7 +134,7 @@ impl Image {
 
     /// Why no move of a rebalance may begin. This looks at all partitions.
     pub fn rebalance_hold(&self) -> Option<Hold> {
-        if self.cluster_version < ClusterVersion::OPERATIONS {
+        if !self.supports(Capability::Rebalances) {
             return Some(Hold::ClusterVersion);
         }
         if let Some(hold) = self.hold_by_nodes() {

@@ -1,6 +1,7 @@
 //! Everything outside of the process, behind traits: disk, clock, network and random numbers. Tests
 //! and the simulation replace them. Also helpers for blocking work, spawned tasks and text files.
 
+pub mod backoff;
 mod blocking;
 pub mod clock;
 pub mod disk;

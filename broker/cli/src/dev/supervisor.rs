@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use chronik_base::io::backoff::Backoff;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -23,8 +24,10 @@ const READY_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// A node that ran for a shorter time is restarted only after a delay.
 const MIN_UPTIME: Duration = Duration::from_secs(10);
 /// The first delay before a restart. It doubles each time, up to the maximum.
-const MIN_RESTART_DELAY: Duration = Duration::from_millis(100);
-const MAX_RESTART_DELAY: Duration = Duration::from_secs(10);
+const RESTART_BACKOFF: Backoff = Backoff {
+    min: Duration::from_millis(100),
+    max: Duration::from_secs(10),
+};
 /// A node needs at most 25 s to stop. One that takes longer hangs, and is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The exit code of a node that can't start with its settings or data directory.
@@ -188,7 +191,7 @@ fn restart_delay(uptime: Duration, last: Duration) -> Duration {
     if uptime >= MIN_UPTIME {
         Duration::ZERO
     } else {
-        (last * 2).clamp(MIN_RESTART_DELAY, MAX_RESTART_DELAY)
+        RESTART_BACKOFF.next(last)
     }
 }
 
@@ -301,14 +304,18 @@ mod tests {
     #[test]
     fn only_a_node_that_keeps_failing_is_delayed_and_longer_each_time() {
         let (short, long) = (Duration::from_secs(1), Duration::from_mins(1));
-        assert_eq!(restart_delay(long, MAX_RESTART_DELAY), Duration::ZERO);
+        assert_eq!(restart_delay(long, RESTART_BACKOFF.max), Duration::ZERO);
         let delays = std::iter::successors(Some(Duration::ZERO), |last| {
             Some(restart_delay(short, *last))
         });
         let delays: Vec<Duration> = delays.skip(1).take(9).collect();
         assert_eq!(
             (delays[0], delays[1], delays[8]),
-            (MIN_RESTART_DELAY, MIN_RESTART_DELAY * 2, MAX_RESTART_DELAY)
+            (
+                RESTART_BACKOFF.min,
+                RESTART_BACKOFF.min * 2,
+                RESTART_BACKOFF.max
+            )
         );
         assert!(delays.is_sorted());
     }

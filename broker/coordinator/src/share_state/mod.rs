@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use chronik_base::ids::{LeaderEpoch, NodeId, Offset, TopicPartition};
 use chronik_config::Settings;
-use chronik_core::metadata::ClusterVersion;
+use chronik_core::metadata::Capability;
 pub use chronik_core::metadata::topic_names::SHARE_STATE_TOPIC;
 use chronik_core::stream::Partition;
 use chronik_protocol::ErrorCode;
@@ -219,7 +219,7 @@ impl ShareCoordinator {
     /// all updates of a share partition have the same key.
     pub async fn prune(&self) {
         let image = self.context.metadata.image();
-        if image.cluster_version() < ClusterVersion::COORDINATORS {
+        if !image.supports(Capability::Coordinators) {
             return;
         }
         let count = image

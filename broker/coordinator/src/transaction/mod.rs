@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use chronik_base::ids::{ProducerId, TopicPartition};
 use chronik_base::record::TransactionVersion;
-use chronik_core::metadata::ClusterVersion;
+use chronik_core::metadata::Capability;
 use chronik_protocol::ErrorCode;
 use futures::future::BoxFuture;
 
@@ -94,7 +94,10 @@ impl TransactionCoordinator {
 
     /// Whether all nodes of the cluster know transactions.
     pub fn is_enabled(&self) -> bool {
-        self.context.metadata.image().cluster_version() >= ClusterVersion::COORDINATORS
+        self.context
+            .metadata
+            .image()
+            .supports(Capability::Coordinators)
     }
 
     /// Executes the request of a client. Responds when its effect is committed.

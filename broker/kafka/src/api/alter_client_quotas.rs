@@ -4,7 +4,7 @@
 use std::collections::{HashMap, HashSet};
 
 use chronik_base::security::quota::{InvalidQuota, QuotaAlteration, QuotaEntity};
-use chronik_core::metadata::{ClusterVersion, Command};
+use chronik_core::metadata::{Capability, Command};
 use chronik_protocol::ErrorCode;
 use chronik_protocol::message;
 use kafka_wire::alter_client_quotas_request::EntryData;
@@ -22,7 +22,7 @@ pub async fn handle(
     let controller = ControllerClient::new(&context.broker);
     let planned = plan(&request.entries);
     let alterations: Vec<_> = planned.iter().flatten().flatten().cloned().collect();
-    let applied = if controller.metadata.image().cluster_version() < ClusterVersion::SECURITY {
+    let applied = if !controller.metadata.image().supports(Capability::Security) {
         let message = "Client quotas need cluster version 3. Upgrade all nodes, then run `chronik cluster upgrade`.";
         Err(ApiError::new(ErrorCode::UnsupportedVersion, message))
     } else if request.validate_only || alterations.is_empty() {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_base::security::scram::{
     ITERATIONS, MockSaltKey, ScramAlteration, ScramCredential, ScramMechanism,
 };
-use chronik_core::metadata::{ClusterVersion, Command, Outcome};
+use chronik_core::metadata::{Capability, ClusterVersion, Command, Outcome};
 use chronik_protocol::ErrorCode;
 use chronik_protocol::message;
 use kafka_wire::alter_user_scram_credentials_request::{
@@ -94,7 +94,7 @@ fn plan(
                 ErrorCode::DuplicateResource,
                 "A user credential cannot be altered twice in the same request",
             )),
-            None if version < ClusterVersion::SECURITY => Err(ApiError::new(
+            None if !version.supports(Capability::Security) => Err(ApiError::new(
                 ErrorCode::UnsupportedVersion,
                 "The cluster's version does not support SCRAM: run `chronik cluster upgrade`",
             )),

@@ -3,7 +3,7 @@
 use chronik_base::security::acl::{
     AclBinding, AclBindingFilter, AclOperation, AclPermissionType, PatternFilter, ResourceType,
 };
-use chronik_core::metadata::{ClusterVersion, Command, Outcome};
+use chronik_core::metadata::{Capability, Command, Outcome};
 use chronik_protocol::{ErrorCode, StrBytes};
 
 use super::controller_client::ControllerClient;
@@ -87,7 +87,7 @@ pub(crate) async fn alter(
         return Ok(Vec::new());
     }
     let controller = ControllerClient::new(&context.broker);
-    if controller.metadata.image().cluster_version() < ClusterVersion::SECURITY {
+    if !controller.metadata.image().supports(Capability::Security) {
         let message = "ACLs need a newer cluster version: run `chronik cluster upgrade`.";
         return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
     }

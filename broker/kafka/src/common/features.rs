@@ -1,6 +1,6 @@
 //! The feature levels that this broker reports to clients (KIP-584).
 
-use chronik_core::metadata::{ClusterVersion, Feature, Image};
+use chronik_core::metadata::{Capability, Feature, Image};
 
 /// The features whose level can be changed. Those that are not listed are at level 0 for clients.
 pub(crate) const FEATURES: &[Feature] = &[
@@ -34,7 +34,7 @@ pub(crate) const METADATA_VERSION: FeatureLevels = FeatureLevels {
 /// The features that the cluster's version has.
 pub(crate) fn advertised(image: &Image) -> Vec<FeatureLevels> {
     let mut features = vec![METADATA_VERSION];
-    if image.cluster_version() >= ClusterVersion::COORDINATORS {
+    if image.supports(Capability::Coordinators) {
         features.extend(FEATURES.iter().map(|&feature| FeatureLevels {
             name: feature.name(),
             min: 0,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_base::ids::{NodeId, TopicId};
 use chronik_config::{Settings, check::check_topic};
-use chronik_core::metadata::ClusterVersion;
+use chronik_core::metadata::Capability;
 pub(crate) use chronik_core::metadata::placement::MAX_NEW_PARTITIONS;
 use chronik_core::metadata::placement::place_in;
 pub use chronik_core::metadata::topic_names::is_internal;
@@ -32,7 +32,7 @@ pub(crate) fn check_partitions_may_change(
         SHARE_STATE_TOPIC => "share groups would lose their state",
         _ => return Ok(()),
     };
-    if image.cluster_version() >= ClusterVersion::COORDINATORS {
+    if image.supports(Capability::Coordinators) {
         let message =
             format!("{name} can neither be deleted nor get more partitions: {consequence}.");
         return Err(ApiError::new(ErrorCode::InvalidTopicException, message));

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_coordinator::name_pattern::NameMatcher;
 use chronik_core::metadata::mirror::{Mirror, MirrorSpec};
 use chronik_core::metadata::topic_names::SCHEMAS_TOPIC;
-use chronik_core::metadata::{ClusterVersion, Image};
+use chronik_core::metadata::{Capability, Image};
 
 use crate::controller::SyncError;
 use crate::controller::promotion::{known_obstacles, producer_note};
@@ -155,10 +155,10 @@ impl Check<'_> {
     async fn this_cluster(&self) -> Vec<Finding> {
         let (image, mut findings) = (self.image, Vec::new());
         let version = image.cluster_version();
-        if version < ClusterVersion::OPERATIONS {
+        if !version.supports(Capability::Mirrors) {
             let message = format!(
                 "its version is {version}, and mirrors need {}; see: chronik cluster upgrade",
-                ClusterVersion::OPERATIONS
+                Capability::Mirrors.since()
             );
             findings.push(error("cluster", message));
         }

@@ -30,6 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::ids::{Offset, TopicPartition};
+use chronik_base::io::backoff::Backoff;
 use chronik_base::io::propagate_panic;
 use chronik_client::ClientError;
 use chronik_core::log::ReadError;
@@ -44,7 +45,7 @@ pub(crate) use self::probes::local_batch;
 use self::slot::Slots;
 use self::throttle::Throttle;
 use crate::MirrorContext;
-use crate::source::{Backoff, SourceError};
+use crate::source::SourceError;
 
 #[derive(Debug, Clone)]
 pub struct FetcherOptions {

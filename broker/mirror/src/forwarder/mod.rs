@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::ids::Offset;
+use chronik_base::io::backoff::Backoff;
 use chronik_base::io::propagate_panic;
 use chronik_base::record::batch::BatchHeader;
 use chronik_core::metadata::mirror::Takeover;
@@ -32,7 +33,6 @@ use self::queue::Batch;
 use self::sender::{Sender, Submission};
 use crate::MirrorContext;
 use crate::fetcher::local_batch;
-use crate::source::Backoff;
 
 /// What a batch counts for in the queue besides its bytes.
 const BATCH_OVERHEAD_BYTES: usize = 512;

@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_base::io::backoff::Backoff;
 use chronik_base::record::batch::BatchHeader;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
 
 use super::rules::{self, Failure};
 use super::{ForwardError, ForwardedBatch};
-use crate::source::Backoff;
 
 pub(super) struct Batch {
     pub(super) records: Bytes,

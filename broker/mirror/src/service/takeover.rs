@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chronik_coordinator::name_pattern::NameMatcher;
 use chronik_core::metadata::mirror::{MirrorChange, MirrorPhase, MirrorState, MirrorTopic};
-use chronik_core::metadata::{ClusterVersion, Topic};
+use chronik_core::metadata::{Capability, ClusterVersion, Topic};
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 
@@ -64,10 +64,10 @@ impl MirrorService {
         if mirror.phase == MirrorPhase::Paused {
             return Err(current.refused("it is paused; resume it, or fail over"));
         }
-        if request.accept_loss && current.image.cluster_version() < ClusterVersion::INTEGRITY {
+        if request.accept_loss && !current.image.supports(Capability::MirrorLosses) {
             return Err(current.refused(format!(
                 "accepting a loss needs cluster version {}; see: chronik cluster upgrade",
-                ClusterVersion::INTEGRITY
+                Capability::MirrorLosses.since()
             )));
         }
         if let Some(running) = mirror.running_promotion().filter(|_| !request.dry_run) {
@@ -311,8 +311,8 @@ fn retention_advice(dry_run: bool, are_paused: bool, version: ClusterVersion) ->
     let raise = "raise retention.ms or retention.bytes here";
     if !dry_run {
         format!("{raise} now")
-    } else if version < ClusterVersion::INTEGRITY {
-        let needed = ClusterVersion::INTEGRITY;
+    } else if !version.supports(Capability::MirrorLosses) {
+        let needed = Capability::MirrorLosses.since();
         format!("{raise} right afterwards; doing that first needs cluster version {needed}")
     } else if are_paused {
         format!("first {raise}")

@@ -180,18 +180,3 @@ pub(crate) async fn within<T, E: From<SourceError>>(
     let outcome = tokio::time::timeout(limit, work).await;
     outcome.unwrap_or_else(|_| Err(SourceError::Silent(limit).into()))
 }
-
-/// Pauses between attempts, which double from `min` to `max`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Backoff {
-    pub min: Duration,
-    pub max: Duration,
-}
-
-impl Backoff {
-    /// The pause after so many failures in a row.
-    pub(crate) fn after(self, failures: u32) -> Duration {
-        let doublings = failures.saturating_sub(1).min(20);
-        self.min.saturating_mul(1 << doublings).min(self.max)
-    }
-}

@@ -23,7 +23,7 @@ use chronik_core::metadata::topic_names::{
     OFFSETS_TOPIC, SCHEMAS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC, has_group_offsets,
 };
 use chronik_core::metadata::{
-    BackupId, ClusterVersion, Command, Image, Membership, MembershipError, ProposeError, Refused,
+    BackupId, Capability, Command, Image, Membership, MembershipError, ProposeError, Refused,
 };
 use tokio::time::Instant;
 
@@ -280,7 +280,7 @@ impl BackupContext {
         let mut backup = Backup::new(timeline, content, uploads.time_ms);
         backup.header.group_offsets_time_ms = offsets_time_ms;
         name_missing_records(&mut backup, &uploads.steps);
-        if image.cluster_version() >= ClusterVersion::INTEGRITY {
+        if image.supports(Capability::BackupPins) {
             backup.topic_defaults = self.settings.layers(&image).deleting_defaults();
         }
 
@@ -328,7 +328,7 @@ impl BackupContext {
         header
             .pinned
             .extend(succession.is_requested.then_some(header.id));
-        if image.cluster_version() < ClusterVersion::INTEGRITY {
+        if !image.supports(Capability::BackupPins) {
             (header.pinned, header.retention_ms) = (BTreeSet::new(), None);
         }
         Ok(())

@@ -18,16 +18,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use chronik_base::ids::TopicPartition;
-use chronik_core::metadata::{
-    BackupCheck, BackupId, ClusterVersion, Command, LostObject, ObjectId,
-};
+use chronik_base::io::backoff::Backoff;
+use chronik_core::metadata::{BackupCheck, BackupId, Capability, Command, LostObject, ObjectId};
 use findings::{Findings, manifest_of};
 use parking_lot::Mutex;
 use sample::{Budget, Place, Slice, Turns};
 use scan::{Scan, Verdict};
 use tokio::time::Instant;
 
-use crate::Backoff;
 use crate::backup::{
     BackupContext, BackupError, BackupFailure, BackupHeader, BackupOptions, Backups, NewBackup,
     while_controller,
@@ -224,7 +222,7 @@ impl Checks {
                 options.deletion_interval
             } else {
                 progress.futile = progress.futile.saturating_add(1);
-                let pause = backoff.full_delay(progress.futile);
+                let pause = backoff.after(progress.futile);
                 // After an outage, the status must not show its error for long.
                 if result.is_err_and(|it| !is_lasting(&it)) {
                     pause.min(options.interval)
@@ -247,8 +245,7 @@ impl Checks {
     async fn next_backup(&self, checked: Option<&NewBackup>) -> Arc<NewBackup> {
         let checked = checked.map(|it| it.backup.header.id);
         let is_next = |it: &Arc<NewBackup>| {
-            Some(it.backup.header.id) != checked
-                && it.image.cluster_version() >= ClusterVersion::INTEGRITY
+            Some(it.backup.header.id) != checked && it.image.supports(Capability::BackupChecks)
         };
         let mut backups = self.backups.subscribe();
         let new = backups.wait_for(|it| it.as_ref().is_some_and(is_next));

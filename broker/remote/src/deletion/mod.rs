@@ -13,13 +13,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use chronik_base::ids::{PartitionIndex, TopicId, TopicPartition};
+use chronik_base::io::backoff::Backoff;
 use chronik_core::metadata::{Image, ManifestLocation, MembershipError, ObjectId};
 use futures::TryStreamExt as _;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use plan::{DeletionDecision, Plan};
 
-use crate::Backoff;
 use crate::backup::{self, BackupError, Backups, NewBackup, while_controller};
 use crate::keys;
 use crate::manifest::{self, ObjectError};
@@ -140,7 +140,7 @@ impl Deletion {
             *self.last_error.lock() = error.as_ref().map(ToString::to_string);
             let pause = if error.is_some_and(|it| it.is_transient()) {
                 failures = failures.saturating_add(1);
-                backoff.full_delay(failures)
+                backoff.after(failures)
             } else {
                 failures = 0;
                 options.deletion_interval

@@ -18,9 +18,10 @@ mod timeline_object;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::io::backoff::Backoff;
 use chronik_base::io::rng::Rng;
 use chronik_core::metadata::{
-    BackupId, ClaimState, ClusterVersion, Command, Image, MetadataPlane, Refused, Timeline,
+    BackupId, Capability, ClaimState, Command, Image, MetadataPlane, Refused, Timeline,
     TimelineClaim, TimelineCommand,
 };
 use futures::TryStreamExt as _;
@@ -31,7 +32,6 @@ pub use timeline_object::TimelineObject;
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
-use crate::backoff::Backoff;
 use crate::keys;
 use crate::store::{Store, StoreError};
 
@@ -112,7 +112,7 @@ impl Ownership {
             let mut pause = self.options.check_interval;
             if let Err(NotOwner::Unreachable(_) | NotOwner::Damaged { .. }) = self.check().await {
                 failures = failures.saturating_add(1);
-                pause = pause.min(backoff.delay(failures, &self.rng));
+                pause = pause.min(backoff.with_jitter(failures, &self.rng));
             } else {
                 failures = 0;
             }
@@ -338,7 +338,7 @@ fn log(store: &str, state: &OwnershipState) {
 
 /// The reason not to write, if the metadata alone has one.
 fn known_without_store(image: &Image) -> Option<NotOwner> {
-    if image.cluster_version() < ClusterVersion::OPERATIONS {
+    if !image.supports(Capability::ObjectStorage) {
         return Some(NotOwner::ClusterVersionTooOld);
     }
     match image.timeline_claim()?.state {

@@ -1,7 +1,7 @@
 //! The reasons for which a node does not write to the store, in words for its administrator.
 
 use chronik_base::io::printable::escape;
-use chronik_core::metadata::{ClusterVersion, Timeline};
+use chronik_core::metadata::{Capability, Timeline};
 
 use super::timeline_object::TimelineError;
 use crate::store::StoreError;
@@ -16,7 +16,7 @@ pub enum NotOwner {
     Unchecked,
     #[error(
         "object storage needs cluster version {}; see: chronik cluster upgrade",
-        ClusterVersion::OPERATIONS
+        Capability::ObjectStorage.since()
     )]
     ClusterVersionTooOld,
     /// The store or the metadata plane did not answer.

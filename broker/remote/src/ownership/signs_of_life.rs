@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chronik_base::ids::NodeId;
 use chronik_base::io::rate_limited_log::RateLimitedLog;
-use chronik_core::metadata::{ClusterVersion, Timeline};
+use chronik_core::metadata::{Capability, Timeline};
 
 use super::{NotOwner, Ownership, list_sorted, timelines};
 use crate::keys;
@@ -72,7 +72,7 @@ impl Ownership {
         let mut last = None;
         loop {
             let is_its_turn = self.metadata.leader() == Some(node)
-                && self.metadata.image().cluster_version() >= ClusterVersion::INTEGRITY;
+                && self.metadata.image().supports(Capability::SignsOfLife);
             let state = self.state();
             let timeline = match &state {
                 Ok(timeline) => Some(*timeline),

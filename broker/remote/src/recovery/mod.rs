@@ -249,7 +249,12 @@ impl Recovery {
                 failures.saturating_add(1)
             };
             self.report(&partition, leadership, &error);
-            tokio::time::sleep(self.options.backoff.delay(failures, &self.context.rng)).await;
+            tokio::time::sleep(
+                self.options
+                    .backoff
+                    .with_jitter(failures, &self.context.rng),
+            )
+            .await;
         }
     }
 

@@ -4,7 +4,7 @@
 use chronik_base::io::printable::escape;
 use chronik_core::metadata::propose::{CommandError, propose};
 use chronik_core::metadata::{
-    BackupId, ClusterVersion, Command, Image, RestoreCommand, Timeline, TimelineClaim,
+    BackupId, Capability, Command, Image, RestoreCommand, Timeline, TimelineClaim,
 };
 
 use super::watch::Watcher;
@@ -28,7 +28,7 @@ pub enum ReclaimError {
     NotSuperseded(#[from] NotOwner),
     #[error(
         "this needs cluster version {}; see: chronik cluster upgrade",
-        ClusterVersion::INTEGRITY
+        Capability::SignsOfLife.since()
     )]
     ClusterVersionTooOld,
     #[error("{0} is not the store that this cluster has written to; correct chronik.remote.url")]
@@ -68,7 +68,7 @@ pub async fn reclaim(
     }
     let (store, image) = (&context.store, context.metadata.image());
     let claim = *image.timeline_claim().ok_or(NotOwner::Unchecked)?;
-    if image.cluster_version() < ClusterVersion::INTEGRITY {
+    if !image.supports(Capability::SignsOfLife) {
         return Err(ReclaimError::ClusterVersionTooOld);
     }
     if !is_store_of(store, &claim).await? {

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use bytes::Bytes;
 use chronik_base::ids::{LeaderEpoch, Offset};
 use chronik_base::io::{blocking, propagate_panic};
-use chronik_core::metadata::{ClusterVersion, ManifestLocation, ObjectId, RemoteChange, RemoteLog};
+use chronik_core::metadata::{Capability, ManifestLocation, ObjectId, RemoteChange, RemoteLog};
 use chronik_core::stream::Partition;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -353,7 +353,7 @@ impl Job {
                 && Some(oldest.id.timeline) == image.writable_timeline()
         };
         let is_one_of_many = || jobs.load(Ordering::Relaxed) >= options.pack_min_uploads;
-        image.cluster_version() >= ClusterVersion::INTEGRITY
+        image.supports(Capability::BackupPacks)
             && object.data.len() < options.small_object_bytes
             && manifest.next_page(options.manifest_entries).is_none()
             && manifest
@@ -534,7 +534,7 @@ impl Job {
                 Ok(()) => return Ok(named),
                 Err(error) if attempt < attempts && error.kind == ErrorKind::Transient => {
                     tracing::debug!(%error, "an object is tried again");
-                    tokio::time::sleep(options.backoff.delay(attempt, &context.rng)).await;
+                    tokio::time::sleep(options.backoff.with_jitter(attempt, &context.rng)).await;
                     attempt += 1;
                 }
                 Err(error) => return Err(error.into()),

@@ -379,7 +379,7 @@ impl Uploader {
                     context, options, ..
                 } = &*self.resources;
                 let failures = schedule.failures() + 1;
-                let retry_at = Instant::now() + options.backoff.delay(failures, &context.rng);
+                let retry_at = Instant::now() + options.backoff.with_jitter(failures, &context.rng);
                 schedule.failed(&error, outcome.has_written, retry_at);
             }
         }

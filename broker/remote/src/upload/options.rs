@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::backoff::Backoff;
+use chronik_base::io::backoff::Backoff;
 
 /// Sizes and intervals of uploads and recoveries.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_base::ids::{NodeId, Offset, TopicId, TopicPartition};
 use chronik_core::metadata::audit::Requester;
-use chronik_core::metadata::{ClusterVersion, MetadataPlane};
+use chronik_core::metadata::{Capability, MetadataPlane};
 use chronik_remote::Remote;
 use chronik_remote::backup::{
     Backup, BackupFailure, Backups, Leaders, MAX_UPLOAD_REQUESTS, UploadAnswer, UploadRequest,
@@ -112,7 +112,7 @@ impl AdminService {
             return take().await;
         }
         // The controller may run a release that does not know the call.
-        if self.image().cluster_version() < ClusterVersion::OPERATIONS {
+        if !self.image().supports(Capability::ObjectStorage) {
             let why = NotOwner::ClusterVersionTooOld;
             return Err(Status::failed_precondition(format!("{ATTEMPT}: {why}")));
         }

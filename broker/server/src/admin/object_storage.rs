@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chronik_config::RemoteConfig;
-use chronik_core::metadata::{BackupCheck, BackupRecord, ClusterVersion, Image, Timeline};
+use chronik_core::metadata::{BackupCheck, BackupRecord, Capability, Image, Timeline};
 use chronik_remote::keys;
 use chronik_remote::ownership::NotOwner;
 use futures::future::join_all;
@@ -147,7 +147,7 @@ fn health(
     (interval, check_interval): (Duration, Duration),
     now_ms: i64,
 ) -> (BackupHealth, String) {
-    if image.cluster_version() < ClusterVersion::OPERATIONS {
+    if !image.supports(Capability::ObjectStorage) {
         let why = NotOwner::ClusterVersionTooOld.to_string();
         return (BackupHealth::ClusterVersion, why);
     }
@@ -191,7 +191,7 @@ fn health(
     } else if let Some(age) = check.and_then(|it| age_if_late(it.time_ms, check_interval)) {
         let why = format!("the backups were last checked {age} s ago");
         (BackupHealth::Late, why)
-    } else if check.is_none() && image.cluster_version() >= ClusterVersion::INTEGRITY {
+    } else if check.is_none() && image.supports(Capability::BackupChecks) {
         let why = "the first backup has not been checked yet";
         (BackupHealth::NoBackup, why.to_owned())
     } else {
@@ -226,6 +226,7 @@ fn damage(image: &Image, check: &BackupCheck) -> String {
 #[cfg(test)]
 mod tests {
     use chronik_base::ids::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicPartition};
+    use chronik_core::metadata::ClusterVersion;
     use chronik_core::metadata::testing::Cluster;
     use chronik_core::metadata::{BackupId, Command, LostObject, ObjectId, PackId, PackSlot};
 

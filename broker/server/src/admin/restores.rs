@@ -9,7 +9,7 @@ use chronik_coordinator::OFFSETS_TOPIC;
 use chronik_coordinator::group::TopicOffsets;
 use chronik_core::metadata::audit::Requester;
 use chronik_core::metadata::topic_names::SCHEMAS_TOPIC;
-use chronik_core::metadata::{BackupId, ClusterVersion, Command, Image, Refused, RestoreCommand};
+use chronik_core::metadata::{BackupId, Capability, Command, Image, Refused, RestoreCommand};
 use chronik_remote::recovery::{LOST_IN_RESTORE, MANIFEST_LOST_IN_RESTORE, Recovery};
 use chronik_remote::restore::{self, BackedUpTopic, ReclaimRequest};
 use futures::TryStreamExt as _;
@@ -228,7 +228,7 @@ fn backup_id(attempt: &str, image: &Image, name: &str) -> Result<BackupId, Statu
 }
 
 fn check_can_restore(attempt: &str, image: &Image, name: &str) -> Result<(), Status> {
-    if image.cluster_version() < ClusterVersion::INTEGRITY {
+    if !image.supports(Capability::TopicRestore) {
         return Err(refusal(attempt, Refused::ClusterVersionTooOld));
     }
     if image.topic(name).is_some() {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use chronik_base::ids::{BrokerEpoch, NodeId};
 use chronik_base::io::text::decode_text;
 use chronik_config::{NamedAddress, NodeConfig};
-use chronik_core::metadata::{ClusterVersion, Command, ListenerEndpoints, MetadataPlane};
+use chronik_core::metadata::{Capability, Command, ListenerEndpoints, MetadataPlane};
 
 /// Interval between two looks at the file and at the metadata.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -112,7 +112,7 @@ impl EndpointPublisher {
         let image = self.metadata.image();
         let published = image.node(self.node).and_then(|node| image.endpoints(node));
         let mut further = self.further_listeners.iter();
-        let awaits_addresses = image.cluster_version() >= ClusterVersion::OPERATIONS
+        let awaits_addresses = image.supports(Capability::AwaitedAddresses)
             && further.any(|name| !endpoints.contains_key(name));
         if published.map_or(endpoints.is_empty(), |published| *published == endpoints)
             && image.awaits_addresses(self.node) == awaits_addresses
@@ -158,6 +158,7 @@ impl EndpointPublisher {
 #[cfg(test)]
 mod tests {
     use chronik_config::load;
+    use chronik_core::metadata::ClusterVersion;
     use chronik_core::metadata::testing::{InMemoryMetadata, node};
     use chronik_core::metadata::{Endpoint, ListenerId, Outcome};
 

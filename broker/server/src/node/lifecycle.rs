@@ -12,8 +12,8 @@ use chronik_core::metadata::controller::{
     register_with_directories,
 };
 use chronik_core::metadata::{
-    ClusterVersion, DirectoryReport, DiskState, Endpoint, Heartbeat, HeartbeatReply, HeartbeatSink,
-    Membership as _, MetadataPlane as _, Node,
+    Capability, ClusterVersion, DirectoryReport, DiskState, Endpoint, Heartbeat, HeartbeatReply,
+    HeartbeatSink, Membership as _, MetadataPlane as _, Node,
 };
 use chronik_core::raft::{ProbeDialler, RaftNode};
 use chronik_core::stream::ReplicaManager;
@@ -128,7 +128,7 @@ pub(super) async fn register(
     }
     upgrade::raise_version_if_alone(raft, &settings.config().cluster).await?;
     // After a rollback, an earlier release would leave the file as it is.
-    if raft.image().cluster_version() >= ClusterVersion::INTEGRITY {
+    if raft.image().supports(Capability::CheckpointCopy) {
         storage.set_last_run(dir, epoch);
     }
     Ok(epoch)

@@ -7,7 +7,7 @@ use chronik_base::io::blocking;
 use chronik_base::io::disk::{Disk, is_full_error, is_out_of_descriptors};
 use chronik_config::ClusterConfig;
 use chronik_core::log::LogDirs;
-use chronik_core::metadata::{ClusterVersion, Command, Image, MetadataPlane};
+use chronik_core::metadata::{Capability, ClusterVersion, Command, Image, MetadataPlane};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -55,10 +55,10 @@ pub(super) async fn prepare_further_dirs(
     if logs.dirs().len() == 1 {
         return Ok(());
     }
-    if version < ClusterVersion::OPERATIONS {
+    if !version.supports(Capability::FurtherDataDirs) {
         tracing::warn!(
             "only the data directory with the metadata gets replicas until the cluster version is {}",
-            ClusterVersion::OPERATIONS
+            Capability::FurtherDataDirs.since()
         );
         return Ok(());
     }
@@ -78,7 +78,7 @@ async fn write_format(
     let (disk, logs) = (disk.clone(), logs.clone());
     let written = blocking(move || {
         raise_format(disk.as_ref(), logs.dirs()[0].path(), version.get())?;
-        if version >= ClusterVersion::OPERATIONS {
+        if version.supports(Capability::FurtherDataDirs) {
             logs.use_all_dirs()?;
         }
         Ok(true)

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use chronik_base::io::backoff::Backoff;
 use chronik_mirror::MirrorOptions;
-use chronik_mirror::source::Backoff;
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
 

@@ -6,8 +6,8 @@ use chronik_base::ids::{ProducerId, TopicId, TopicPartition};
 use imbl::OrdMap;
 
 use super::{Mirror, MirrorPhase, MirrorState, MirrorTopic, PromotionState, is_local_setting};
+use crate::metadata::capability::Capability;
 use crate::metadata::image::Image;
-use crate::metadata::topology::ClusterVersion;
 
 /// All that concerns mirrors, but for the marks of partitions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -130,9 +130,7 @@ impl Image {
         let is_retention = matches!(name, "retention.ms" | "retention.bytes");
         !self.is_mirror_topic(id)
             || is_local_setting(name)
-            || is_retention
-                && !self.follows_source(id)
-                && self.cluster_version >= ClusterVersion::INTEGRITY
+            || is_retention && !self.follows_source(id) && self.supports(Capability::MirrorLosses)
     }
 
     /// Whether a mirror may make an ACL or a quota its own that is the same here and at the source

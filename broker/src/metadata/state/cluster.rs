@@ -4,6 +4,7 @@
 use chronik_base::ids::{BrokerEpoch, NodeId, ProducerId};
 
 use super::State;
+use crate::metadata::capability::Capability;
 use crate::metadata::command::Command;
 use crate::metadata::features::FeatureUpdate;
 use crate::metadata::mirror::{is_low_producer_id, random_first_producer_id};
@@ -75,8 +76,11 @@ impl State {
             return Err(Refused::UnsupportedClusterVersion);
         }
         let before = std::mem::replace(&mut self.image.cluster_version, version);
-        if before < ClusterVersion::INTEGRITY && version >= ClusterVersion::INTEGRITY {
+        let is_new = |it| !before.supports(it) && version.supports(it);
+        if is_new(Capability::DamageReports) {
             self.assume_unclean_elections();
+        }
+        if is_new(Capability::RandomProducerIds) {
             self.leave_low_producer_ids();
         }
         Ok(Outcome::Done)

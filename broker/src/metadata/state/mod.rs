@@ -13,11 +13,12 @@ use std::sync::Arc;
 
 use chronik_base::ids::{BrokerEpoch, NodeId, TopicPartition};
 
+use super::capability::Capability;
 use super::command::{Command, DirectoryReport};
 use super::image::Image;
 use super::membership::VotingRole;
 use super::outcome::{Outcome, Refused};
-use super::topology::{ClusterVersion, Node, PartitionRegistration, Topic};
+use super::topology::{Node, PartitionRegistration, Topic};
 
 mod cluster;
 mod damage;
@@ -236,7 +237,7 @@ impl State {
     /// Removes from a changed registration what does not apply to it.
     fn remove_needless_marks(&self, id: TopicPartition, partition: &mut PartitionRegistration) {
         // Nodes of all releases must come to the same state.
-        if self.image.cluster_version < ClusterVersion::INTEGRITY {
+        if !self.image.supports(Capability::DamageReports) {
             partition.unclean_epoch = None;
         }
         let replicas = &partition.replicas;

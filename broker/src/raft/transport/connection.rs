@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use chronik_base::ids::NodeId;
+use chronik_base::io::backoff::Backoff;
 use chronik_base::io::grpc;
 use chronik_base::io::net::Network;
 use chronik_base::io::rng::Rng;
@@ -31,8 +32,10 @@ use crate::raft::peers::{LocalNode, MemberId, RaftFrame, frames_of, is_refusal};
 const MAX_QUEUED_FRAMES: usize = 8;
 const DIAL_TIMEOUT: Duration = Duration::from_millis(500);
 /// The pause before the second attempt to connect. It doubles with each attempt.
-const MIN_RECONNECT_PAUSE: Duration = Duration::from_millis(25);
-const MAX_RECONNECT_PAUSE: Duration = Duration::from_secs(1);
+const RECONNECT_BACKOFF: Backoff = Backoff {
+    min: Duration::from_millis(25),
+    max: Duration::from_secs(1),
+};
 /// A connection that ends earlier has probably never worked, so the next attempt comes after a pause.
 /// For example, the peer may reject this node's certificate, or a proxy may listen in its place.
 const MIN_CONNECTION_AGE: Duration = Duration::from_secs(1);
@@ -88,7 +91,7 @@ impl PeerConnection {
 
     async fn stay_connected(mut self) {
         let mut was_connected = false;
-        let mut pause = MIN_RECONNECT_PAUSE;
+        let mut pause = RECONNECT_BACKOFF.min;
         let (mut use_discovered, mut has_warned) = (false, false);
         let mut lost_at = None;
         let mut vote = None;
@@ -103,7 +106,7 @@ impl PeerConnection {
                     was_connected = end.kind != EndKind::Rejected;
                     match end.kind {
                         EndKind::Closed if connected.elapsed() >= MIN_CONNECTION_AGE => {
-                            (pause, has_warned) = (MIN_RECONNECT_PAUSE, false);
+                            (pause, has_warned) = (RECONNECT_BACKOFF.min, false);
                             tracing::debug!(peer, why, "the connection to a peer has ended");
                             // The next attempt shows whether the peer is dead, or only the
                             // connection.
@@ -115,7 +118,7 @@ impl PeerConnection {
                         // A peer that has not received the newest member list yet rejects messages
                         // at first, so this is worth a warning only if it lasts.
                         EndKind::Closed | EndKind::Rejected
-                            if pause == MAX_RECONNECT_PAUSE && !has_warned =>
+                            if pause == RECONNECT_BACKOFF.max && !has_warned =>
                         {
                             has_warned = true;
                             tracing::warn!(peer, why, "a peer accepts no messages from this node");
@@ -156,7 +159,7 @@ impl PeerConnection {
             }
             vote = self.drop_messages_for(pause).await;
             if vote.is_none() {
-                pause = (pause * 2).min(MAX_RECONNECT_PAUSE);
+                pause = RECONNECT_BACKOFF.next(pause);
             }
             use_discovered = !use_discovered;
         }

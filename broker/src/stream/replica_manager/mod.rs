@@ -30,7 +30,7 @@ pub use self::remote::skip_recoveries;
 use super::signals::ReplicaSignals;
 use super::{LeadershipListener, Partition, TopicSettings};
 use crate::log::{LogDirs, LogError};
-use crate::metadata::{ClusterVersion, Image};
+use crate::metadata::{Capability, Image};
 
 /// All replicas of this node.
 pub struct ReplicaManager {
@@ -158,8 +158,10 @@ impl ReplicaManager {
         // Before the replicas get their registrations: by an older image, a leader would remove
         // members from its new ISR that were fenced then.
         let before = self.image.swap(Some(Arc::clone(image)));
-        if image.cluster_version() >= ClusterVersion::INTEGRITY {
+        if image.supports(Capability::DamageReports) {
             self.signals.enable_damage_reports();
+        }
+        if image.supports(Capability::CheckpointCopy) {
             self.logs.write_format_5()?;
         }
         let mut changes = ImageChanges::new(self, image);
@@ -167,8 +169,10 @@ impl ReplicaManager {
             None => changes.apply_first()?,
             Some(before) => changes.apply_since(before)?,
         }
-        if image.cluster_version() >= ClusterVersion::OPERATIONS {
+        if image.supports(Capability::PurgedEnds) {
             self.logs.write_format_4();
+        }
+        if image.supports(Capability::EarlySend) {
             self.signals.early_send.enable();
         }
         self.publish(changes, &listeners);

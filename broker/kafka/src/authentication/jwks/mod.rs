@@ -7,6 +7,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::io::backoff::Backoff;
 use chronik_base::security::jwt::KeySet;
 use chronik_config::JwksConfig;
 use tokio::sync::{Notify, watch};
@@ -88,7 +89,8 @@ impl SigningKeys {
             backoff = if is_periodic || idle_since.elapsed() >= config.max_backoff {
                 config.backoff
             } else {
-                backoff.saturating_mul(2).min(config.max_backoff)
+                let (min, max) = (config.backoff, config.max_backoff);
+                Backoff { min, max }.next(backoff)
             };
         }
     }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use chronik_core::metadata::ClusterVersion;
+use chronik_core::metadata::{Capability, ClusterVersion};
 
 use super::check::PromotionCheck;
 use super::obstacle::{MAX_LISTED, Obstacle};
@@ -162,7 +162,7 @@ pub(super) fn judge_groups(
             continue;
         }
         // In earlier versions no flag could lift the obstacle.
-        if is_left_behind(group) && !accepts_loss && version >= ClusterVersion::INTEGRITY {
+        if is_left_behind(group) && !accepts_loss && version.supports(Capability::MirrorLosses) {
             let obstacle = format!("group {name}: {LEFT_BEHIND}; {ACCEPT_LOSS}");
             gaps.obstacles.push(Obstacle::Group(obstacle));
         } else if group.state() == GroupState::Promoted {

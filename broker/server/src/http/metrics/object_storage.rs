@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use chronik_core::metadata::{BackupCheck, ClusterVersion};
+use chronik_core::metadata::{BackupCheck, Capability};
 use chronik_remote::ownership::NotOwner;
 use chronik_remote::store::{Operation, OperationStats, Store};
 use prometheus_client::collector::Collector;
@@ -65,7 +65,7 @@ impl ObjectStorageCollector {
         let (image, options) = (context.metadata.image(), &context.options);
         let check = image.backup_check();
         if context.ownership.state() != Err(NotOwner::ReadOnly)
-            && image.cluster_version() >= ClusterVersion::INTEGRITY
+            && image.supports(Capability::BackupChecks)
         {
             let age = match check.and_then(BackupCheck::newest_whole) {
                 Some(last) => context.clock.wall_ms().saturating_sub(last.time_ms) as f64 / 1e3,

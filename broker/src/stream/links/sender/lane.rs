@@ -12,7 +12,7 @@ use super::SenderContext;
 use super::connect::{FollowerConnection, Unreachable};
 use super::outbound_link::OutboundLink;
 use super::routes::LaneRoutes;
-use crate::stream::links::backoff::Backoff;
+use crate::stream::links::backoff::Retries;
 use crate::stream::links::error::LinkError;
 use crate::stream::links::frame::Lane;
 use crate::stream::links::liveness::LINK_TIMEOUT;
@@ -70,8 +70,8 @@ impl LaneTask {
     /// Runs until the task is aborted, when the follower's lanes are no longer needed.
     pub(super) async fn run(mut self) {
         let (follower, lane) = (self.follower, self.lane);
-        let mut backoff = Backoff::default();
-        let mut short_links = Backoff::default();
+        let mut backoff = Retries::default();
+        let mut short_links = Retries::default();
         let mut was_connected = false;
         loop {
             if self.wait_until_needed().await.is_err() {
@@ -80,7 +80,7 @@ impl LaneTask {
             let connecting = self.context.connect(follower, &self.addresses, lane);
             match connecting.await {
                 Ok(connection) => {
-                    backoff = Backoff::default();
+                    backoff = Retries::default();
                     was_connected = true;
                     tracing::info!(%follower, %lane, "connected to follower");
                     let since = Instant::now();
@@ -92,7 +92,7 @@ impl LaneTask {
                     // After the first short link this reconnects at once, to find out whether the
                     // follower's process is gone.
                     if since.elapsed() >= LINK_TIMEOUT {
-                        short_links = Backoff::default();
+                        short_links = Retries::default();
                     } else if short_links.is_fresh() {
                         short_links.next_delay();
                     } else if self.pause(short_links.next_delay()).await.is_err() {
@@ -132,7 +132,7 @@ impl LaneTask {
         }
     }
 
-    fn report_failure(&self, error: &Unreachable, backoff: Backoff, was_connected: bool) {
+    fn report_failure(&self, error: &Unreachable, backoff: Retries, was_connected: bool) {
         let (follower, lane) = (self.follower, self.lane);
         if backoff.is_fresh() {
             tracing::warn!(%follower, %lane, "cannot connect to follower: {error}");

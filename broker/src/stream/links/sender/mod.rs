@@ -37,7 +37,7 @@ use tokio_util::sync::CancellationToken;
 use super::frame::{Lane, MAX_LIVE_LANES};
 use super::handshake::{BrokerRegistration, BrokerRegistry, LocalBroker};
 use super::metrics::LinkMetrics;
-use crate::metadata::{ClusterVersion, Image};
+use crate::metadata::{Capability, Image};
 use crate::stream::replication::{LeaderReplicas, LedPartition};
 
 /// Reports of lost followers that are kept for a slow receiver.
@@ -213,7 +213,7 @@ impl WalSenders {
 impl LanePlan {
     fn new(image: &Image, live_lanes: &LiveLaneCount) -> Self {
         // Nodes of earlier releases accept one live lane from each leader.
-        let most = if image.cluster_version() >= ClusterVersion::OPERATIONS {
+        let most = if image.supports(Capability::SeveralLiveLanes) {
             MAX_LIVE_LANES
         } else {
             1

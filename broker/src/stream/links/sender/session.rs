@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use chronik_base::ids::Offset;
 use tokio::time::Instant;
 
-use crate::stream::links::backoff::Backoff;
+use crate::stream::links::backoff::Retries;
 use crate::stream::replication::{LedPartition, ReplicatedBatch, ResumePoint, SessionId};
 
 /// Numbers the sessions of this process. A broker that restarts never resumes a leader epoch (rule
@@ -29,7 +29,7 @@ pub(super) struct ReplicationSession {
     /// The follower's flushed end, as acknowledged in this session.
     pub(super) acked_end: Offset,
     /// Counts failed sessions since the follower last acknowledged new records.
-    pub(super) backoff: Backoff,
+    pub(super) backoff: Retries,
 }
 
 /// ```text

@@ -24,7 +24,7 @@ use tokio::time::Instant;
 
 use super::live_queue::LiveQueue;
 use super::session::{ReadProgress, ReplicationSession, SessionNumbers, SessionPhase};
-use crate::stream::links::backoff::Backoff;
+use crate::stream::links::backoff::Retries;
 use crate::stream::links::error::LinkError;
 use crate::stream::links::frame::{BrokerIdentity, Frame, Lane, PartitionAck, PartitionSession};
 use crate::stream::links::metrics::SessionCounts;
@@ -92,10 +92,10 @@ impl SessionManager {
     /// Opens a session for a partition, in place of its earlier one.
     pub(super) fn open(&mut self, led: LedPartition, output: &mut SessionOutput) {
         self.close(led.partition);
-        self.open_after(Backoff::default(), led, output);
+        self.open_after(Retries::default(), led, output);
     }
 
-    fn open_after(&mut self, backoff: Backoff, led: LedPartition, output: &mut SessionOutput) {
+    fn open_after(&mut self, backoff: Retries, led: LedPartition, output: &mut SessionOutput) {
         let id = SessionId {
             epoch: led.epoch,
             number: self.numbers.next(),
@@ -255,7 +255,7 @@ impl SessionManager {
         let newly_acked = flushed_end.since(current.acked_end);
         if current.is_ready() && newly_acked > 0 {
             current.acked_end = flushed_end;
-            current.backoff = Backoff::default();
+            current.backoff = Retries::default();
             self.in_flight -= newly_acked;
         }
         self.leaders.on_follower_ack(

@@ -1,0 +1,87 @@
+//! What a cluster can do only from a certain cluster version on, because nodes of earlier releases could
+//! not take part. Code asks for a capability, so this table is the only place that knows the versions.
+
+use super::image::Image;
+use super::topology::ClusterVersion;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Capability {
+    /// Feature levels, transactions, and consumer, share and streams groups.
+    Coordinators,
+
+    /// ACLs, SCRAM credentials, client quotas, and the addresses of named listeners.
+    Security,
+    /// A node tells another the latest offsets of its partitions through gRPC.
+    PeerOffsets,
+
+    /// A node that lacks the address of a listener says so, and is not preferred as a leader.
+    AwaitedAddresses,
+    /// A leader sends records before its own flush.
+    EarlySend,
+    FurtherDataDirs,
+    Mirrors,
+    ObjectStorage,
+    /// Checkpoints have the purged ends of the logs, and producer snapshots the idle times.
+    PurgedEnds,
+    Rebalances,
+    SeveralLiveLanes,
+
+    BackupChecks,
+    /// Small uploads of many partitions share an object.
+    BackupPacks,
+    /// A backup has its pinned predecessors, its retention time, and the defaults of the topics.
+    BackupPins,
+    /// The log checkpoint has a copy, and a data directory records its last run.
+    CheckpointCopy,
+    /// Replicas report damage, and compare their logs before they lead.
+    DamageReports,
+    /// A promotion can accept a loss, and a paused mirror topic can have a retention of its own.
+    MirrorLosses,
+    /// Blocks of producer ids begin at random distances, far from the ids of other clusters.
+    RandomProducerIds,
+    SchemaRegistry,
+    /// The owner of a prefix in the object store shows that it runs, and can take the prefix back.
+    SignsOfLife,
+    TopicRestore,
+}
+
+impl Capability {
+    /// The first cluster version that has it.
+    pub const fn since(self) -> ClusterVersion {
+        match self {
+            Self::Coordinators => ClusterVersion::COORDINATORS,
+            Self::Security | Self::PeerOffsets => ClusterVersion::SECURITY,
+            Self::AwaitedAddresses
+            | Self::EarlySend
+            | Self::FurtherDataDirs
+            | Self::Mirrors
+            | Self::ObjectStorage
+            | Self::PurgedEnds
+            | Self::Rebalances
+            | Self::SeveralLiveLanes => ClusterVersion::OPERATIONS,
+            Self::BackupChecks
+            | Self::BackupPacks
+            | Self::BackupPins
+            | Self::CheckpointCopy
+            | Self::DamageReports
+            | Self::MirrorLosses
+            | Self::RandomProducerIds
+            | Self::SchemaRegistry
+            | Self::SignsOfLife
+            | Self::TopicRestore => ClusterVersion::INTEGRITY,
+        }
+    }
+}
+
+impl ClusterVersion {
+    pub fn supports(self, capability: Capability) -> bool {
+        self >= capability.since()
+    }
+}
+
+impl Image {
+    /// Whether the cluster's version has the capability.
+    pub fn supports(&self, capability: Capability) -> bool {
+        self.cluster_version.supports(capability)
+    }
+}
