@@ -54,7 +54,8 @@ fn check_claims(
         subject_claim: subject_claim.to_owned(),
         ..listener_rules.clone()
     };
-    match token.check_claims(&rules("sub"), now_ms) {
+    // If the access token names the user, the ID token may be alone in calling that name unverified.
+    match token.check_claims(&rules(&listener_rules.subject_claim), now_ms) {
         // Its text would name the listener's audiences.
         Err(JwtError::WrongAudience(_)) => return Err(invalid("aud")),
         checked => checked?,

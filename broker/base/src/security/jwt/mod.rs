@@ -69,6 +69,12 @@ pub enum JwtError {
     WrongIssuer(String),
     #[error("the token's audience is {0}, which is not in sasl.oauthbearer.expected.audience")]
     WrongAudience(String),
+    #[error("the provider has not verified the user name {name}: the token's {flag} is {value}")]
+    UnverifiedName {
+        name: String,
+        flag: String,
+        value: String,
+    },
 }
 
 fn with_id(id: Option<&str>) -> String {
@@ -123,8 +129,9 @@ impl Jwt {
             .ok_or_else(|| JwtError::InvalidClaim(rules.subject_claim.clone()))
     }
 
-    /// Checks issuer, audience and times. Returns the milliseconds until the token expires. For a
-    /// token that only the clock skew keeps valid, that is the rest of the skew.
+    /// Checks issuer, audience and times, and that the user name is not marked as unverified. Returns the
+    /// milliseconds until the token expires. For a token that only the clock skew keeps valid, that is
+    /// the rest of the skew.
     pub fn check_claims(&self, rules: &JwtRules, now_ms: i64) -> Result<u64, JwtError> {
         let issuer = self.claim("iss");
         if rules.issuer.is_some() && issuer.as_str() != rules.issuer.as_deref() {
@@ -139,6 +146,7 @@ impl Jwt {
         if !rules.audiences.is_empty() && !rules.audiences.iter().any(is_named) {
             return Err(JwtError::WrongAudience(audience.to_string()));
         }
+        self.check_verified(&rules.subject_claim)?;
         self.time_ms("iat")?;
         if self.claims.contains_key("nbf") {
             let early_ms = self.time_ms("nbf")?.saturating_sub(now_ms);
@@ -155,6 +163,22 @@ impl Jwt {
             .ok_or(JwtError::Expired {
                 seconds: -(left_ms / 1000),
             })
+    }
+
+    /// Many providers let people enter any e-mail address or phone number, and say in `email_verified`
+    /// or `phone_number_verified` whether it is theirs (OpenID Connect Core 1.0, section 5.1). Some send
+    /// that flag as a string, and some never send it.
+    fn check_verified(&self, claim: &str) -> Result<(), JwtError> {
+        let flag = format!("{claim}_verified");
+        match self.claims.get(&flag) {
+            None | Some(Value::Bool(true)) => Ok(()),
+            Some(Value::String(text)) if text.eq_ignore_ascii_case("true") => Ok(()),
+            Some(value) => Err(JwtError::UnverifiedName {
+                name: self.claim(claim).to_string(),
+                flag,
+                value: value.to_string(),
+            }),
+        }
     }
 
     fn claim(&self, name: &str) -> &Value {

@@ -181,3 +181,40 @@ fn claims_are_checked() {
     let changes = json!({"iss": null, "aud": "web", "sub": null, "email": "a"});
     assert_eq!(check(changes, &lenient), Ok(100_000));
 }
+
+#[test]
+fn a_name_that_the_provider_has_not_verified_is_refused() {
+    let issuer = TestIssuer::new("k");
+    let check = |name_claim: &str, changes: Value| {
+        let rules = JwtRules {
+            subject_claim: name_claim.to_owned(),
+            ..rules()
+        };
+        let jwt = Jwt::verify(&issuer.token("alice", 1100, changes), &issuer.key_set())?;
+        jwt.check_claims(&rules, 1_000_000)
+    };
+    for claim in ["email", "phone_number", "https://example.com/email"] {
+        for (flag, is_accepted) in [
+            (json!(true), true),
+            (json!("true"), true),
+            (json!("True"), true),
+            // The issuer leaves the claim out.
+            (Value::Null, true),
+            (json!(false), false),
+            (json!("false"), false),
+            (json!(""), false),
+            (json!(0), false),
+            (json!([false]), false),
+        ] {
+            let changes = json!({claim: "a", format!("{claim}_verified"): flag});
+            let checked = check(claim, changes.clone());
+            assert_eq!(checked.is_ok(), is_accepted, "{changes}");
+            assert_eq!(check("sub", changes), Ok(100_000));
+        }
+    }
+    let refused = check("email", json!({"email": "a@b", "email_verified": false}));
+    assert_eq!(
+        refused.unwrap_err().to_string(),
+        r#"the provider has not verified the user name "a@b": the token's email_verified is false"#
+    );
+}

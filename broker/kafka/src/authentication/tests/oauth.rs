@@ -5,7 +5,7 @@ use std::ops::Range;
 use chronik_base::security::jwt::testing::TestIssuer;
 use chronik_config::{JwksConfig, JwksEndpoint};
 use kafka_wire::SaslAuthenticateResponse;
-use serde_json::json;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::time::sleep;
 
@@ -14,6 +14,7 @@ use super::*;
 use crate::{ProviderTokens, WebAuthenticator, WebLoginError};
 
 const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
+const BACKOFF: Range<Duration> = Duration::from_millis(100)..Duration::from_secs(1);
 
 struct Provider {
     listener: TestListener,
@@ -23,13 +24,18 @@ struct Provider {
 impl Provider {
     /// The file of keys does not exist yet.
     async fn start(max_session_lifetime: Option<Duration>) -> Self {
-        let backoff = Duration::from_millis(100)..Duration::from_secs(1);
-        Self::start_with(max_session_lifetime, backoff).await
+        Self::start_with(config(max_session_lifetime), BACKOFF).await
     }
 
-    async fn start_with(max_session_lifetime: Option<Duration>, backoff: Range<Duration>) -> Self {
+    /// The claim `email` names the user.
+    async fn start_with_email_names() -> Self {
+        let mut config = config(None);
+        config.token_rules.subject_claim = "email".to_owned();
+        Self::start_with(config, BACKOFF).await
+    }
+
+    async fn start_with(mut config: SaslConfig, backoff: Range<Duration>) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let mut config = config(max_session_lifetime);
         config.jwks = Some(JwksConfig {
             endpoint: JwksEndpoint::File(dir.path().join("keys.json")),
             refresh_interval: Duration::from_hours(1),
@@ -146,7 +152,8 @@ async fn without_keys_passwords_work_and_token_clients_can_retry() {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_key_is_not_called_invalid_during_a_long_back_off() {
-    let provider = Provider::start_with(None, Duration::from_secs(9)..Duration::from_secs(9)).await;
+    let provider =
+        Provider::start_with(config(None), Duration::from_secs(9)..Duration::from_secs(9)).await;
     let old = provider.publish("1");
     sleep(Duration::from_mins(1)).await;
     // This causes a download, with which the back-off begins.
@@ -233,5 +240,54 @@ async fn an_id_token_counts_only_for_this_client_and_this_login() {
             expected,
             "{claims}"
         );
+    }
+}
+
+#[tokio::test]
+async fn an_unverified_email_address_logs_in_on_no_path() {
+    let provider = Provider::start_with_email_names().await;
+    let issuer = provider.publish("k");
+    let authenticator = WebAuthenticator(Arc::clone(&provider.listener.acceptor));
+    let exp = provider.listener.test.broker.clock.wall_ms() / 1000 + 600;
+    let address = Ipv4Addr::LOCALHOST.into();
+    let token = |audience: &str, flag: &Value| {
+        let claims = json!({"email": "a@b", "email_verified": flag, "aud": audience, "nonce": "n"});
+        issuer.token("1", exp, claims)
+    };
+    let absent = Value::Null;
+    for (flag, is_accepted) in [
+        (json!(true), true),
+        (json!("true"), true),
+        (absent.clone(), true),
+        (json!(false), false),
+        (json!("false"), false),
+    ] {
+        let bearer = token("kafka", &flag);
+        let mut client = provider.listener.connect();
+        client.handshake("OAUTHBEARER").await;
+        let message = format!("n,,\x01auth=Bearer {bearer}\x01\x01");
+        let response = client.token(&message).await;
+        assert_eq!(response.auth_bytes != INVALID_TOKEN, is_accepted, "{flag}");
+        let login = authenticator.check_token(&bearer, address).await;
+        assert_eq!(login.is_ok(), is_accepted, "{flag}");
+        // With the client "console", the access token names the user. Either token may have the flag.
+        for (client_id, of_id_token, of_access_token) in [
+            ("kafka", &flag, &absent),
+            ("console", &flag, &absent),
+            ("console", &absent, &flag),
+        ] {
+            let tokens = ProviderTokens {
+                id_token: &token(client_id, of_id_token),
+                access_token: &token("kafka", of_access_token),
+                client_id,
+                nonce: "n",
+            };
+            let login = authenticator.check_provider_tokens(&tokens, address).await;
+            assert_eq!(
+                login.is_ok(),
+                is_accepted,
+                "{client_id} {of_id_token} {of_access_token}"
+            );
+        }
     }
 }
