@@ -8,7 +8,6 @@ import shlex
 import sys
 from pathlib import Path
 
-from history import read_saved
 from plan import all_steps
 from records import Records
 from runner import RefusalError, Runner
@@ -29,23 +28,19 @@ def minutes(text: str) -> float:
 
 
 def main(arguments: list[str], root: Path, directory: Path, steps: list[Step], preparation: str) -> int:
-    """Returns 0 if all steps have passed or the results are saved, 1 if not, and 2 if the run was refused."""
+    """Returns 0 if all steps have passed, 1 if not, and 2 if the run was refused."""
     parser = argparse.ArgumentParser(prog="release-check", description=__doc__)
     parser.add_argument("--steps", type=pattern, default="", metavar="REGEX", help="run only steps with such a name")
     parser.add_argument("--minutes", type=minutes, default=math.inf, help="start no step after this time")
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--repeat", action="store_true", help="also run the steps that have passed")
     mode.add_argument("--status", action="store_true", help="print the table, and run nothing")
-    mode.add_argument("--save", action="store_true", help="commit all new results for other machines, and run nothing")
     options = parser.parse_args(arguments)
     if not any(options.steps.search(step.name) for step in steps):
         parser.error(f"{options.steps.pattern!r} matches none of: {' '.join(step.name for step in steps)}")
 
-    runner = Runner(root, Records(directory), steps, read_saved(root))
+    runner = Runner(root, Records(directory), steps)
     try:
-        if options.save:
-            runner.save()
-            return 0
         if not options.status:
             runner.run(options.steps, options.minutes, preparation, repeat=options.repeat)
     except RefusalError as error:

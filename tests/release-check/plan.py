@@ -147,13 +147,13 @@ def test_steps(root: Path, cache: Path) -> Iterator[Step]:
         *DEPLOYMENT, "broker/fuzz", "tests/k8s", files=pages_in(root, "broker", "operator", "tests/src", "tests/k8s")
     )
     unit = Step("unit", "tests/run unit --", unit_inputs, RUST_TESTS, LONG, expected_skip="that KUBECONFIG names")
-    yield Step("build-tests", "tests/run process unit -- --list", inputs(*SEPARATE), builds_for="(unit|process)-.*")
+    yield Step("build-tests", "tests/run process unit -- --list", inputs(*SEPARATE))
     with_store = replace(unit, tools=str(cache / "seaweedfs-4.53/bin"), preparation=".ci/install-tools seaweedfs")
     yield from rust_steps(with_store, UNIT_GROUPS)
     yield replace(unit, name="unit-schedules", command=f"{unit.command} --ignored many_schedules")
 
     build_releases = join([f"{HERE}/build-releases", str(cache / "releases"), *RELEASES])
-    yield Step("build-releases", build_releases, Inputs(excluded=("*",)), builds_for="process-.*")
+    yield Step("build-releases", build_releases, Inputs(excluded=("*",)))
     variables = {variable: str(cache / "releases" / commit / "chronik") for commit, variable in RELEASES.items()}
     variables |= LONG | {"CHRONIK_POWER_CUTS": "20"}
     process_inputs = inputs("tests/tests", files=pages_in(root, "tests/src", "tests/tests"))
@@ -167,7 +167,7 @@ def test_steps(root: Path, cache: Path) -> Iterator[Step]:
 
 
 def simulation_steps() -> Iterator[Step]:
-    yield Step("build-sim", "make sim SEED=0 SEEDS=0", inputs(), limit_minutes=BUILD_MINUTES, builds_for="sim-.*")
+    yield Step("build-sim", "make sim SEED=0 SEEDS=0", inputs(), limit_minutes=BUILD_MINUTES)
     for mode, (variable, start) in SIMULATIONS.items():
         simulation = Step(f"sim-{mode}", f"make sim {variable}", inputs(), r"(\d+) seeds from \d+ in ")
         yield from seed_steps(simulation, range(start, start + SEEDS_PER_MODE, SEEDS_PER_STEP), "SEED", "SEEDS")
@@ -191,13 +191,13 @@ def kubernetes_steps(cache: Path, lab: str) -> Iterator[Step]:
     variables["CHRONIK_E2E_RELEASED"] = str(old_target / "released")
     e2e = Step("k8s", f"{HERE}/in-cluster tests/k8s/run", inputs(*DEPLOYMENT, "tests/k8s"), RUST_TESTS, variables)
     build = replace(e2e, name="build-images", command=f"{e2e.command} --list", test_count=None)
-    yield replace(build, limit_minutes=BUILD_MINUTES, builds_for="k8s-.*")
+    yield replace(build, limit_minutes=BUILD_MINUTES)
     yield from rust_steps(e2e, KUBERNETES_GROUPS, IDLE_OPERATOR_TEST, *KUBERNETES_UPGRADE_TESTS)
 
     # Its argument is the command that loads the images into the cluster.
     prepare = join(["env", f"CARGO_TARGET_DIR={old_target}", "tests/k8s/released"])
     build_old = Step("build-old-images", f"{prepare} true", Inputs(excluded=("*",)))
-    yield replace(build_old, limit_minutes=BUILD_MINUTES, builds_for="k8s-upgrade")
+    yield replace(build_old, limit_minutes=BUILD_MINUTES)
     tests = join([*KUBERNETES_UPGRADE_TESTS, "--skip", IDLE_OPERATOR_TEST])
     upgrade = f'{prepare} "$CHRONIK_LAB/load-image" && tests/k8s/run {tests}'
     yield replace(e2e, name="k8s-upgrade", command=join([f"{HERE}/in-cluster", "bash", "-c", upgrade]))
@@ -213,8 +213,7 @@ def soak_steps() -> Iterator[Step]:
 
 def release_steps(lab: str) -> Iterator[Step]:
     """What users get: the optimised binaries, and `cargo install` with its own profile."""
-    build = Step("build-dist", "deploy/compile host dist", inputs(*DEPLOYMENT), limit_minutes=BUILD_MINUTES)
-    yield replace(build, builds_for="api-fuzz|soak-.*|idle-operator|packages|release")
+    yield Step("build-dist", "deploy/compile host dist", inputs(*DEPLOYMENT), limit_minutes=BUILD_MINUTES)
     fuzz_inputs = inputs(files=(API_FUZZER, "tests/bench/harness.py", "docs/reference/configs.md", *DIST_SCRIPTS))
     yield Step("api-fuzz", f"CHRONIK_BIN={DIST}/chronik tests/api-fuzz/run", fuzz_inputs, r"^seed \d+: (\d+) requests")
     yield from soak_steps()

@@ -28,10 +28,10 @@ class Record:
     commit: str = ""
     seconds: int = 0
     started: int = 0
-    """Unix time, but after that of each run that was known then, because the clocks of machines differ."""
+    """Unix time, but after that of each earlier run, because the clock may have been set back."""
 
     @staticmethod
-    def parse(text: str | bytes, origin: str) -> "Record":
+    def parse(text: bytes, file: Path) -> "Record":
         try:
             values = json.loads(text)
             values["result"] = Result(values["result"])
@@ -39,7 +39,7 @@ class Record:
                 return Record(**values)
         except (ValueError, KeyError, TypeError):
             pass  # Reported below, like a value of the wrong type.
-        return Record(Result.NOT_RUN, f"{origin} is damaged")
+        return Record(Result.NOT_RUN, f"{file} is damaged")
 
     def is_damaged(self) -> bool:
         return self.result == Result.NOT_RUN and bool(self.reason)
@@ -57,10 +57,10 @@ class Records:
         return self.directory / f"{step}.{suffix}"
 
     def read_all(self, step: str) -> list[Record]:
-        """The record of each run, oldest first. So a failure is saved, and counts again after a change is reverted."""
+        """The record of each run, oldest first. So a failure counts again after a change is reverted."""
         file = self.file(step, "json")
         try:
-            return [Record.parse(line, str(file)) for line in file.read_bytes().split(b"\n")]
+            return [Record.parse(line, file) for line in file.read_bytes().split(b"\n")]
         except FileNotFoundError:
             return [Record(Result.NOT_RUN)]
 

@@ -10,7 +10,6 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import IO
 
-import history
 import supervisor
 from records import Record, Records, Result
 from sources import Snapshot
@@ -26,7 +25,7 @@ COLOURS = re.compile(r"\x1b\[[\d;]*m")
 
 
 class RefusalError(Exception):
-    """No step can run now, or no result be saved. The message says why."""
+    """No step can run now. The message says why."""
 
 
 def first_of(items: list[str]) -> str:
@@ -59,20 +58,15 @@ class Runner:
     root: Path
     records: Records
     steps: list[Step]
-    saved: dict[str, list[Record]]
     is_stopping: bool = False
     child: "subprocess.Popen[bytes] | None" = None
 
     def standing(self, step: Step, snapshot: Snapshot) -> Record:
         """What the step's records mean for the sources as they are now. The latest run on these sources counts."""
-        key, local = step.key(snapshot), self.records.read_all(step.name)
-        if damaged := [it for it in local if it.is_damaged()]:
+        key, records = step.key(snapshot), self.records.read_all(step.name)
+        if damaged := [it for it in records if it.is_damaged()]:
             return damaged[0]  # It may have been a failure.
-        # Another machine's build is of no use to the steps that have yet to run.
-        users = (it for it in self.steps if re.fullmatch(step.builds_for, it.name))
-        is_needed_here = any(self.standing(it, snapshot).result != Result.PASSED for it in users)
-        saved = [] if is_needed_here else self.saved.get(step.name, [])
-        record = max(local + saved, key=lambda it: (it.key == key, it.started, it.is_damaged()))
+        record = max(records, key=lambda it: (it.key == key, it.started))
         if record.result == Result.NOT_RUN:
             return record
         if record.key != key:
@@ -114,23 +108,6 @@ class Runner:
                     self.execute(Step("preparation", step.preparation), lock, sys.stderr.buffer, {})
                 self.run_step(step, snapshot, lock)
 
-    def save(self) -> None:
-        """Commits the results that the history lacks. Stale ones too: they may hold with other variables."""
-        new = [
-            (step.name, record)
-            for step in self.steps
-            for record in self.records.read_all(step.name)
-            if record.result in history.SAVED_RESULTS and record not in self.saved.get(step.name, [])
-        ]
-        if not new:
-            print("There is no new result to save.")
-            return
-        try:
-            history.save(self.root, new)
-        except subprocess.CalledProcessError:
-            raise RefusalError("git commit has failed, so no result is saved") from None
-        print(f"Saved in a new commit: {' '.join(name for name, _ in new)}.")
-
     def stop(self) -> None:
         self.is_stopping = True
         if self.child and self.child.stdin:
@@ -156,7 +133,7 @@ class Runner:
     def run_step(self, step: Step, before: Snapshot, lock: IO[bytes]) -> None:
         log, skipped = self.records.file(step.name, "log"), self.records.file(step.name, "skipped")
         print(f"{time.strftime('%H:%M')} {step.name}: {log}", flush=True)
-        earlier = self.records.read_all(step.name) + self.saved.get(step.name, [])
+        earlier = self.records.read_all(step.name)
         now = max(int(time.time()), *(it.started + 1 for it in earlier))
         record = Record(Result.INTERRUPTED, "or still running", step.key(before), before.commit, started=now)
         self.records.write(step.name, record)
@@ -173,12 +150,10 @@ class Runner:
         self.records.write(step.name, replace(record, result=result, reason=reason, seconds=seconds))
         print(f"{time.strftime('%H:%M')} {step.name}: {result} {reason}".rstrip(), flush=True)
 
-    def origin(self, name: str, record: Record) -> str:
-        """Says that a result is a saved one, or names the log of a step that has not passed, if that is still there."""
-        local = [it.started for it in self.records.read_all(name)]
-        if record.started not in local:
-            return "saved result"
-        has_log = record.started == local[-1] and record.result not in (Result.PASSED, Result.NOT_RUN)
+    def log_of(self, name: str, record: Record) -> str:
+        """Names the log of a step that has not passed, unless a later run has replaced it."""
+        is_latest = record.started == self.records.read_all(name)[-1].started
+        has_log = is_latest and record.result not in (Result.PASSED, Result.NOT_RUN)
         return str(self.records.file(name, "log")) if has_log else ""
 
     def report(self) -> bool:
@@ -187,7 +162,7 @@ class Runner:
         records = {step.name: self.standing(step, snapshot) for step in self.steps}
         rows = [["step", "result", "time", "commit", "remark"]]
         for name, record in records.items():
-            remark = "; ".join(filter(None, [record.reason, self.origin(name, record)]))
+            remark = "; ".join(filter(None, [record.reason, self.log_of(name, record)]))
             duration = f"{record.seconds // 60}:{record.seconds % 60:02}" if record.commit else ""
             rows.append([name, record.result, duration, record.commit[:8], remark])
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]

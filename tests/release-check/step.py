@@ -39,8 +39,6 @@ class Step:
     outside_need: tuple[str, str] | None = None
     """What the machine may lack, such as the internet, and a regular expression for the error that says so."""
     limit_minutes: float = 60
-    builds_for: str = ""
-    """A regular expression for the names of the steps that use what this one builds."""
 
     def environment(self) -> dict[str, str]:
         inherited = {name: value for name, value in os.environ.items() if not REMOVED_VARIABLES.fullmatch(name)}

@@ -31,10 +31,19 @@ class PlanTest(unittest.TestCase):
         self.assertEqual(len({step.name for step in STEPS}), len(STEPS))
 
     def test_each_build_comes_before_the_steps_that_use_it(self) -> None:
-        for position, step in enumerate(STEPS):
-            users = [at for at, it in enumerate(STEPS) if re.fullmatch(step.builds_for, it.name)]
-            self.assertEqual(bool(users), step.name.startswith("build-"), step.name)
-            self.assertTrue(all(at > position for at in users), step.name)
+        users_of = {
+            "build-tests": "(unit|process)-.*",
+            "build-releases": "process-.*",
+            "build-sim": "sim-.*",
+            "build-images": "k8s-.*",
+            "build-old-images": "k8s-upgrade",
+            "build-dist": "api-fuzz|soak-.*|idle-operator|packages|release",
+        }
+        names = [step.name for step in STEPS]
+        self.assertEqual({it for it in names if it.startswith("build-")}, users_of.keys())
+        for build, pattern in users_of.items():
+            users = [at for at, name in enumerate(names) if re.fullmatch(pattern, name)]
+            self.assertGreater(min(users), names.index(build), build)
 
     def test_every_tracked_file_is_an_input_and_code_is_one_of_more_than_lint(self) -> None:
         for path in git(ROOT, "ls-files", "-z").split("\0")[:-1]:

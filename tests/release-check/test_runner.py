@@ -2,7 +2,6 @@
 
 import os
 import select
-import shutil
 import signal
 import subprocess
 import sys
@@ -12,8 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import supervisor
-from history import read_saved
-from records import Record, Records, Result
+from records import Records, Result
 from runner import judge
 from sources import Inputs, git
 from step import Step
@@ -88,11 +86,6 @@ class RunnerTest(unittest.TestCase):
             (process.returncode, (self.directory / "ran").read_text().split()), (code, ran.split()), output
         )
         return output
-
-    def save_and_change_machine(self, steps: list[Step]) -> None:
-        self.check(steps, "--save", code=0, ran="")
-        shutil.rmtree(self.records.directory)
-        self.records = Records(self.records.directory)
 
     def hanging_process(self) -> int:
         self.assertTrue(select.select([self.started], [], [], WAIT_SECONDS)[0], "the step has started")
@@ -209,93 +202,24 @@ class RunnerTest(unittest.TestCase):
             self.assertEqual(self.records.read_all("a")[-1].reason, f"{file} is damaged")
         self.check(steps, code=0, ran="a")
 
-    def test_another_machine_continues_with_the_saved_results_until_they_are_stale(self) -> None:
-        steps = [replace(fake("lint"), inputs=Inputs()), fake("a"), fake("b")]
-        self.check(steps, "--steps=lint|a", code=1, ran="lint a")
-        self.save_and_change_machine(steps)
-        self.assertRegex(self.check(steps, code=0, ran="b"), r"a +passed .* saved result\nb +passed +\S+ +\w{8}\n")
-        self.save_and_change_machine(steps)
-        self.check(steps, code=0, ran="")
-        self.commit("docs/page.md")
-        self.check(steps, code=0, ran="lint")
-        self.commit("broker.rs")
-        self.check(steps, code=0, ran="lint a b")
-
-    def test_the_latest_run_counts_on_whichever_machine_it_was(self) -> None:
+    def test_the_latest_run_counts_although_the_clock_was_set_back(self) -> None:
         steps = [fake("a", "test ! -e ../broken")]
         self.check(steps, code=0, ran="a")
-        # The first machine's clock is far ahead.
-        first_run = replace(self.records.read_all("a")[-1], started=2**40)
-        self.records.write("a", first_run)
-        self.save_and_change_machine(steps)
+        self.records.write("a", replace(self.records.read_all("a")[-1], started=2**40))
         (self.directory / "broken").touch()
         self.check(steps, "--repeat", code=1, ran="a")
-        self.save_and_change_machine(steps)
-        self.records.write("a", first_run)
-        self.assertRegex(self.check(steps, "--status", code=1, ran=""), r"a +failed .* saved result")
-        (self.directory / "broken").unlink()
-        self.check(steps, code=0, ran="a")
 
-    def test_a_saved_build_is_repeated_only_while_a_step_needs_it(self) -> None:
-        steps = [replace(fake("build"), builds_for="a|b"), fake("a"), fake("b"), fake("b-other")]
-        self.check(steps, "--steps=build|a", code=1, ran="build a")
-        self.save_and_change_machine(steps)
-        self.check(steps, "--steps=build|b$", code=1, ran="build b")
-        self.save_and_change_machine(steps)
-        self.check(steps, code=0, ran="b-other")
-
-    def test_a_saved_result_hides_no_later_failure(self) -> None:
+    def test_a_failure_counts_again_after_a_change_is_reverted(self) -> None:
         steps = [fake("a", "test ! -e ../broken")]
         self.check(steps, code=0, ran="a")
-        self.check(steps, "--save", code=0, ran="")
         (self.directory / "broken").touch()
         self.check(steps, "--repeat", code=1, ran="a")
         self.commit("broker.rs")
         self.check(steps, code=1, ran="a")
         git(self.root, "revert", "--no-edit", "HEAD")
-        self.assertRegex(self.check(steps, "--status", code=1, ran=""), r"a +failed")
+        self.assertRegex(self.check(steps, "--status", code=1, ran=""), r"a +failed +\S+ +\w{8}\n")
         self.records.file("a", "json").write_text("")
         self.assertIn("is damaged", self.check(steps, "--status", code=1, ran=""))
-
-    def test_a_failure_is_saved_although_a_later_run_was_skipped(self) -> None:
-        steps = [fake("a", ". ../script")]
-        for script, code in [("true", 0), ("false", 1), ('echo "a: no root" >"$CHRONIK_SKIPPED"', 1)]:
-            (self.directory / "script").write_text(script)
-            self.check(steps, "--repeat", code=code, ran="a")
-            if code == 0:
-                self.check(steps, "--save", code=0, ran="")
-        self.save_and_change_machine(steps)
-        self.assertRegex(self.check(steps, "--status", code=1, ran=""), r"a +failed .* saved result")
-
-    def test_results_are_saved_once_with_any_variables_and_without_staged_changes(self) -> None:
-        steps = [fake("a"), fake("b", 'echo "b: no root" >"$CHRONIK_SKIPPED"')]
-        self.check(steps, code=1, ran="a b")
-        (self.root / "new.rs").touch()
-        git(self.root, "add", "new.rs")
-        self.variables |= {"RUSTFLAGS": "--cfg other", "GIT_AUTHOR_NAME": ""}
-        self.assertIn("no result is saved", self.check(steps, "--save", code=2, ran=""))
-        self.variables["GIT_AUTHOR_NAME"] = "test"
-        self.assertEqual(self.check(steps, "--save", code=0, ran=""), "Saved in a new commit: a.\n")
-        self.assertEqual(git(self.root, "diff", "HEAD~", "HEAD"), "")
-        head = git(self.root, "rev-parse", "HEAD")
-        self.assertIn("no new result", self.check(steps, "--save", code=0, ran=""))
-        self.assertEqual(git(self.root, "rev-parse", "HEAD"), head)
-
-    def test_a_damaged_saved_result_is_reported_and_its_step_runs(self) -> None:
-        self.check([fake("a")], code=0, ran="a")
-        self.save_and_change_machine([fake("a")])
-        git(self.root, "commit", "--quiet", "--allow-empty", "--message", 'Release-check: a {"result": "passed"}')
-        self.assertRegex(self.check([fake("a")], "--status", code=1, ran=""), r"its result in commit \w+ is damaged")
-        self.check([fake("a")], code=0, ran="a")
-        self.save_and_change_machine([fake("a")])
-        self.check([fake("a")], code=0, ran="")
-
-    def test_a_damaged_saved_result_hides_earlier_passes_but_no_failure(self) -> None:
-        failed, passed = (Record(it).to_json() for it in (Result.FAILED, Result.PASSED))
-        message = "\n".join(f"Release-check: a {it}" for it in [failed, passed, "damaged", passed])
-        git(self.root, "commit", "--quiet", "--allow-empty", "--message", message)
-        results = [it.result for it in read_saved(self.root)["a"]]
-        self.assertEqual(results, [Result.PASSED, Result.NOT_RUN, Result.FAILED])
 
 
 class JudgeTest(unittest.TestCase):
