@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::Arc;
 
 use chronik_base::ids::{Offset, PartitionIndex, TopicId, TopicPartition};
 use chronik_base::io::disk::{Disk, remove_if_there};
@@ -14,6 +14,7 @@ use parking_lot::{Mutex, MutexGuard};
 use super::codec::{Reader, Writer};
 use super::error::LogError;
 use super::files::replace_file;
+use super::format::{DataFormat, FormatFeature};
 use super::leader_epochs::{EPOCH_BYTES, LeaderEpochCache};
 
 const VERSION: u32 = 1;
@@ -351,26 +352,16 @@ pub struct CheckpointFile {
     /// Locked while the file is written, and before `current`.
     path: Mutex<PathBuf>,
     current: Mutex<CurrentCheckpoint>,
-    is_format_5: AtomicBool,
+    format: Arc<DataFormat>,
 }
 
 impl CheckpointFile {
-    pub fn new(path: PathBuf) -> Self {
+    pub(super) fn new(path: PathBuf, format: Arc<DataFormat>) -> Self {
         Self {
             path: Mutex::new(path),
             current: Mutex::default(),
-            is_format_5: AtomicBool::new(false),
+            format,
         }
-    }
-
-    /// Writes a copy of the file from now on. Releases before cluster version 5 would let it get outdated.
-    /// Returns whether that is new.
-    pub fn write_format_5(&self) -> bool {
-        !self.is_format_5.swap(true, Ordering::AcqRel)
-    }
-
-    pub fn is_format_5(&self) -> bool {
-        self.is_format_5.load(Ordering::Acquire)
     }
 
     /// Locks the checkpoint in memory. The other methods must not be called meanwhile.
@@ -399,7 +390,10 @@ impl CheckpointFile {
             let current = self.current();
             (encode(&current.logs), current.changes)
         };
-        let copy = self.is_format_5().then(|| copy_path(path));
+        let copy = self
+            .format
+            .has(FormatFeature::CheckpointCopy)
+            .then(|| copy_path(path));
         if let Some(copy) = &copy {
             remove_if_there(disk, copy).map_err(LogError::io("removing", copy))?;
         }
@@ -464,7 +458,7 @@ impl CheckpointFile {
         id: &TopicPartition,
         segment: SegmentCheckpoint,
     ) -> Result<(), LogError> {
-        if !self.is_format_5() {
+        if !self.format.has(FormatFeature::CheckpointCopy) {
             return Ok(());
         }
         self.current().insert_segment(id, segment);
@@ -596,7 +590,7 @@ mod tests {
     fn changes_that_are_made_during_a_write_share_the_next_one() {
         const LOGS: i32 = 8;
         let (disk, path) = (SimDisk::new(), Path::new("log-checkpoint"));
-        let file = CheckpointFile::new(path.to_owned());
+        let file = CheckpointFile::new(path.to_owned(), Arc::default());
         file.store(&disk).expect("stored");
         let before = disk.fault_points();
         file.store(&disk).expect("stored");

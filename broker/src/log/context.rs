@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use chronik_base::io::clock::Clock;
 use chronik_base::io::disk::Disk;
@@ -15,6 +15,7 @@ use super::config::RemotePolicy;
 use super::dir_status::DirStatus;
 pub(super) use super::dir_status::LogCounters;
 use super::error::LogError;
+use super::format::DataFormat;
 use super::health::EndState;
 use super::read_ahead::ReadAheadPool;
 use super::shutdown::ShutdownSignal;
@@ -42,8 +43,7 @@ pub(super) struct LogContext {
     /// See [`Self::compaction_rate`]; 0 is unlimited.
     pub compaction_bytes_per_second: AtomicU64,
     pub running_compactions: AtomicU64,
-    /// Whether checkpoints and producer snapshots may have the versions of data format 4.
-    pub writes_format_4: AtomicBool,
+    pub format: Arc<DataFormat>,
     pub read_ahead: Arc<ReadAheadPool>,
 }
 

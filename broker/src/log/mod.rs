@@ -39,6 +39,7 @@ mod dirs;
 mod empty_batch;
 mod error;
 pub(crate) mod files;
+mod format;
 mod health;
 mod leader_epochs;
 pub mod local_start_file;

@@ -1,5 +1,6 @@
 //! What a cluster can do only from a certain cluster version on, because nodes of earlier releases could
 //! not take part. Code asks for a capability, so this table is the only place that knows the versions.
+//! `log::format` has the same for the files of logs.
 
 use super::image::Image;
 use super::topology::ClusterVersion;
@@ -21,8 +22,6 @@ pub enum Capability {
     FurtherDataDirs,
     Mirrors,
     ObjectStorage,
-    /// Checkpoints have the purged ends of the logs, and producer snapshots the idle times.
-    PurgedEnds,
     Rebalances,
     SeveralLiveLanes,
 
@@ -31,8 +30,8 @@ pub enum Capability {
     BackupPacks,
     /// A backup has its pinned predecessors, its retention time, and the defaults of the topics.
     BackupPins,
-    /// The log checkpoint has a copy, and a data directory records its last run.
-    CheckpointCopy,
+    /// A data directory records its last run, which tells an old copy.
+    LastRun,
     /// Replicas report damage, and compare their logs before they lead.
     DamageReports,
     /// A promotion can accept a loss, and a paused mirror topic can have a retention of its own.
@@ -56,13 +55,12 @@ impl Capability {
             | Self::FurtherDataDirs
             | Self::Mirrors
             | Self::ObjectStorage
-            | Self::PurgedEnds
             | Self::Rebalances
             | Self::SeveralLiveLanes => ClusterVersion::OPERATIONS,
             Self::BackupChecks
             | Self::BackupPacks
             | Self::BackupPins
-            | Self::CheckpointCopy
+            | Self::LastRun
             | Self::DamageReports
             | Self::MirrorLosses
             | Self::RandomProducerIds

@@ -128,7 +128,7 @@ pub(super) async fn register(
     }
     upgrade::raise_version_if_alone(raft, &settings.config().cluster).await?;
     // After a rollback, an earlier release would leave the file as it is.
-    if raft.image().supports(Capability::CheckpointCopy) {
+    if raft.image().supports(Capability::LastRun) {
         storage.set_last_run(dir, epoch);
     }
     Ok(epoch)

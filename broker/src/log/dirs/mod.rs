@@ -421,17 +421,17 @@ impl LogDirs {
         *self.node().remote_policy.lock() = policy;
     }
 
-    /// See [`super::LogManager::write_format_4`].
-    pub fn write_format_4(&self) {
+    /// See [`super::LogManager::set_has_topic_settings`].
+    pub fn set_has_topic_settings(&self) {
         for logs in self.dirs.iter().filter_map(|dir| dir.logs()) {
-            logs.write_format_4();
+            logs.set_has_topic_settings();
         }
     }
 
-    /// See [`super::LogManager::write_format_5`]. The first call writes the copies, and blocks.
-    pub fn write_format_5(&self) -> Result<(), LogError> {
+    /// See [`super::LogManager::raise_format`]. Blocks if it has to write the copies of the checkpoints.
+    pub fn raise_format(&self, number: u32) -> Result<(), LogError> {
         for dir in &self.dirs {
-            if !dir.logs().is_some_and(|logs| logs.write_format_5()) {
+            if !dir.logs().is_some_and(|logs| logs.raise_format(number)) {
                 continue;
             }
             match dir.run(super::LogManager::store_checkpoint) {

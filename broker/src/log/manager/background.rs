@@ -3,7 +3,6 @@
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use chronik_base::io::disk::{Disk, remove_if_there};
 use chronik_base::io::rate_limited_log::RateLimitedLog;
@@ -13,6 +12,7 @@ use crate::log::checkpoint_policy;
 use crate::log::config::LogManagerOptions;
 use crate::log::context::DelayedDeletion;
 use crate::log::error::LogError;
+use crate::log::format::FormatFeature;
 
 /// Limits the log lines about postponed work.
 static POSTPONED: RateLimitedLog = RateLimitedLog::new("postponed background work");
@@ -50,17 +50,16 @@ impl LogManager {
         *self.options.lock() = options;
     }
 
-    /// Stores the purged ends of logs and the idle times of producers from now on, in files that
-    /// releases up to 0.2 can't read. The logs must have their topics' settings, on which a purged end
-    /// that was not recorded depends.
-    pub fn write_format_4(&self) {
-        self.context.writes_format_4.store(true, Ordering::Release);
+    /// Writes files in this data format from now on, unless a later one is in use. Returns whether the
+    /// checkpoint needs its first copy.
+    pub fn raise_format(&self, number: u32) -> bool {
+        let before = self.context.format.raise(number);
+        (before + 1..=number).contains(&FormatFeature::CheckpointCopy.since())
     }
 
-    /// Keeps a copy of the checkpoint from now on, and adds compacted and truncated segments to it at once.
-    /// Returns whether that is new.
-    pub fn write_format_5(&self) -> bool {
-        self.context.checkpoints.write_format_5()
+    /// To be called when all logs have their topics' settings. A part of the format waits for that.
+    pub fn set_has_topic_settings(&self) {
+        self.context.format.set_has_topic_settings();
     }
 
     /// Writes the checkpoint as it is, and its copy. Blocks.

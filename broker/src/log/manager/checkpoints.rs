@@ -2,13 +2,13 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::Ordering;
 
 use chronik_base::io::disk::OpenMode;
 
 use super::LogManager;
 use crate::log::checkpoint_policy::{CheckpointLag, SnapshotPolicy};
 use crate::log::error::LogError;
+use crate::log::format::FormatFeature;
 use crate::wal::MAX_FILES_SYNCED_SINGLY;
 
 impl LogManager {
@@ -41,7 +41,7 @@ impl LogManager {
         let (logs, now_ms) = (self.logs(), self.monotonic_ms());
         let elapsed_ms = checkpointed_ms.map_or(0, |ms| now_ms.saturating_sub(ms));
         // Releases up to 0.2 expect a snapshot for each recovery point, which are too many to sync.
-        let may_replay = self.context.writes_format_4.load(Ordering::Acquire);
+        let may_replay = self.context.format.has(FormatFeature::PurgedEnds);
         let mut policy =
             (may_replay && !is_closing).then(|| SnapshotPolicy::new(logs.len(), elapsed_ms));
         let captures: Vec<_> = logs

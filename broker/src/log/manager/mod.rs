@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::AtomicU64;
 
 use background::Schedule;
 use chronik_base::ids::{Offset, PartitionIndex, TopicId, TopicPartition};
@@ -33,6 +33,7 @@ use super::context::{LogContext, LogCounters};
 use super::dir_status::DirStatus;
 use super::error::LogError;
 use super::files::DELETED_SUFFIX;
+use super::format::{DataFormat, FormatFeature};
 use super::health::EndState;
 use super::partition_log::{Log, LogParts, PartitionMetadataFile};
 use super::read_ahead::ReadAheadPool;
@@ -130,6 +131,10 @@ impl LogManager {
         let has_copy = disk
             .exists(&copy_path)
             .map_err(LogError::io("looking for", &copy_path))?;
+        let format = Arc::new(DataFormat::default());
+        if has_copy {
+            format.raise(FormatFeature::CheckpointCopy.since());
+        }
         adoption::remove_unfinished_copies(&*disk, &data_dir)?;
         let folders = find_partition_folders(&*disk, &root)?;
         let context = Arc::new(LogContext {
@@ -139,7 +144,7 @@ impl LogManager {
             counters: Arc::clone(&status.node.counters),
             topic_stats: Arc::clone(&status.node.topic_stats),
             status,
-            checkpoints: CheckpointFile::new(path),
+            checkpoints: CheckpointFile::new(path, Arc::clone(&format)),
             stray_dir: data_dir.join(STRAY_DIR),
             unidentified: Mutex::default(),
             damaged_dir: data_dir.join(DAMAGED_DIR),
@@ -148,12 +153,9 @@ impl LogManager {
             shutdown: ShutdownSignal::default(),
             compaction_bytes_per_second: AtomicU64::default(),
             running_compactions: AtomicU64::default(),
-            writes_format_4: AtomicBool::default(),
+            format,
             read_ahead: Arc::new(ReadAheadPool::new(options.read_ahead_bytes)),
         });
-        if has_copy {
-            context.checkpoints.write_format_5();
-        }
         context.set_compaction_rate(options.cleaner_io_bytes_per_second);
         let is_synced = checkpoint_status != CheckpointStatus::CleanShutdown;
         if is_synced && !folders.is_empty() {

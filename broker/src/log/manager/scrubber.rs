@@ -11,6 +11,7 @@ use crate::log::codec::{Reader, Writer};
 use crate::log::context::LogCounters;
 use crate::log::error::LogError;
 use crate::log::files::{read_small, replace_file};
+use crate::log::format::FormatFeature;
 
 /// Beside the checkpoint file. If it is lost, a new pass begins.
 const POSITION_FILE: &str = "scrub-position";
@@ -109,8 +110,8 @@ impl Scrubber {
         let context = &self.logs.context;
         let path = self.logs.root.with_file_name(CHECKPOINT_FILE);
         let copy = context
-            .checkpoints
-            .is_format_5()
+            .format
+            .has(FormatFeature::CheckpointCopy)
             .then(|| checkpoint::copy_path(&path));
         for path in std::iter::once(path).chain(copy) {
             let loaded = checkpoint::load(&*context.disk, &path);

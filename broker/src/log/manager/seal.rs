@@ -4,7 +4,6 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::atomic::Ordering;
 
 use chronik_base::io::disk::{Disk, remove_if_there};
 use crc_fast::CrcAlgorithm;
@@ -14,6 +13,7 @@ use crate::log::checkpoint::{self, Checkpoint};
 use crate::log::codec::{Reader, Writer};
 use crate::log::error::LogError;
 use crate::log::files;
+use crate::log::format::FormatFeature;
 
 /// Beside the checkpoint file.
 const SEAL_FILE: &str = "log-checkpoint-seal";
@@ -72,7 +72,7 @@ impl LogManager {
     /// up to 0.2 may open the directory, because they would leave it behind.
     pub(super) fn seal_checkpoint(&self) -> Result<(), LogError> {
         let (disk, path) = (&*self.context.disk, self.root.with_file_name(SEAL_FILE));
-        if self.context.writes_format_4.load(Ordering::Acquire) {
+        if self.context.format.has(FormatFeature::PurgedEnds) {
             let current = self.context.checkpoints.current();
             let logs = (current.ids()).filter_map(|id| Some((id, current.get(&id)?.clone())));
             let logs: Checkpoint = logs.collect();

@@ -7,7 +7,6 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::Ordering;
 
 use chronik_base::ids::Offset;
 
@@ -16,6 +15,7 @@ use crate::log::checkpoint::{LogCheckpoint, SegmentCheckpoint, TransactionIndexC
 use crate::log::checkpoint_policy::{SnapshotLag, SnapshotPolicy};
 use crate::log::error::LogError;
 use crate::log::files;
+use crate::log::format::FormatFeature;
 use crate::log::producer_state::{ProducerSnapshots, ProducerStateManager};
 use crate::log::segment::Segment;
 use crate::log::state::LogState;
@@ -73,12 +73,13 @@ impl Log {
             (checkpoints.current().get(&self.id)).map(|it| (it.log_start, it.local_start));
         let state = self.state.lock();
         let hole = state.unreplayed_from();
+        let can_replay_holes = self.context.format.has(FormatFeature::CheckpointCopy);
         // Earlier releases can't replay across a hole. With the old checkpoint, the next start finds it again.
-        if hole.is_some() && old_starts.is_some() && !checkpoints.is_format_5() {
+        if hole.is_some() && old_starts.is_some() && !can_replay_holes {
             return None;
         }
-        let hole = hole.filter(|_| checkpoints.is_format_5());
-        let records_purged_end = self.context.writes_format_4.load(Ordering::Acquire);
+        let hole = hole.filter(|_| can_replay_holes);
+        let records_purged_end = self.context.format.has(FormatFeature::PurgedEnds);
         let producers_version = state.producers_version();
         let is_saved =
             hole.is_some() || producers_version == maintenance.snapshots.latest_version();

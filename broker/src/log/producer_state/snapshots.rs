@@ -3,7 +3,6 @@
 
 use std::io::{ErrorKind, IoSlice};
 use std::path::Path;
-use std::sync::atomic::Ordering;
 
 use chronik_base::ids::Offset;
 use chronik_base::io::disk::{Disk, OpenMode, is_full_error, remove_if_there};
@@ -12,6 +11,7 @@ use super::ProducerStateManager;
 use crate::log::context::LogContext;
 use crate::log::error::LogError;
 use crate::log::files;
+use crate::log::format::FormatFeature;
 
 /// No snapshot is larger than this.
 const MAX_SNAPSHOT_BYTES: u64 = 1 << 30;
@@ -251,7 +251,7 @@ fn write_snapshot(
     producers: &ProducerStateManager,
 ) -> Result<(), LogError> {
     let path = files::snapshot_path(folder, at);
-    let has_idle_times = context.writes_format_4.load(Ordering::Relaxed);
+    let has_idle_times = context.format.has(FormatFeature::PurgedEnds);
     let bytes = producers.encode(has_idle_times.then(|| context.monotonic_ms()));
     let file = context.disk.open(&path, OpenMode::Create);
     file.and_then(|file| {

@@ -13,7 +13,7 @@ fn start() -> Node {
         ..wal_options()
     };
     let node = Node::start_with(SimDisk::new(), false, options).expect("starts");
-    node.manager.write_format_4();
+    node.use_format(4);
     node
 }
 

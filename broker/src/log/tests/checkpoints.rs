@@ -159,7 +159,7 @@ fn a_log_matches_a_checkpoint_if_it_has_each_segment_of_it() {
 fn a_segment_that_has_changed_before_a_replay_is_missed_after_a_crash() {
     for is_truncated in [false, true] {
         let node = Node::start(SimDisk::new());
-        node.manager.write_format_5();
+        node.manager.raise_format(5);
         let log = node.log(compacted());
         fill(&node, &log);
         node.manager.checkpoint(false).expect("checkpointed");

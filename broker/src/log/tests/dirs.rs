@@ -160,7 +160,8 @@ fn create_twelve(dirs: &LogDirs, topic: u8) {
 fn a_move_keeps_the_log_start_of_a_tiered_log_whose_segments_go_meanwhile() {
     let disks = new_disks(2);
     let dirs = start(&disks);
-    dirs.write_format_4();
+    dirs.raise_format(4).expect("raised");
+    dirs.set_has_topic_settings();
     dirs.set_remote_policy(owner());
     let log = create_in(&dirs, id(1, 0), 0);
     log.set_config(Arc::new(tiered()));

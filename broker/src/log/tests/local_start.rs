@@ -14,7 +14,7 @@ const PER_SEGMENT: i64 = 7;
 const TRANSACTIONAL: ProducerId = ProducerId::new(8);
 
 pub(super) fn open(node: &Node, config: LogConfig) -> Arc<Log> {
-    node.manager.write_format_4();
+    node.use_format(4);
     node.set_remote_policy(owner());
     node.log(config)
 }

@@ -186,6 +186,11 @@ impl Node {
             .expect("made")
     }
 
+    pub(super) fn use_format(&self, number: u32) {
+        self.manager.raise_format(number);
+        self.manager.set_has_topic_settings();
+    }
+
     pub(super) fn set_remote_policy(&self, policy: RemotePolicy) {
         *self.manager.context().status.node.remote_policy.lock() = policy;
     }

@@ -96,7 +96,7 @@ impl Model {
     }
 
     fn run(&mut self, node: Node, step: Step) -> Node {
-        node.manager.write_format_4();
+        node.use_format(4);
         let log = node.log(self.config.clone());
         match step {
             Step::Plain => {

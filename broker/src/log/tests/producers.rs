@@ -319,7 +319,7 @@ fn starts_until_expiry(writes_format_4: bool, is_busy: bool, crashes: bool) -> O
     );
     for start in 0..10 {
         if writes_format_4 {
-            node.manager.write_format_4();
+            node.use_format(4);
         }
         node.manager.set_options(LogManagerOptions {
             producer_id_expiration_ms: 90 * 60_000,

@@ -24,7 +24,7 @@ fn open(node: &Node) -> Arc<Log> {
 /// A node of a cluster with version 4.
 fn start() -> Node {
     let node = Node::start(SimDisk::new());
-    node.manager.write_format_4();
+    node.use_format(4);
     node
 }
 
@@ -154,7 +154,7 @@ fn rule_17_without_a_record_a_compacted_log_may_have_purged_anything() {
     assert_eq!(purged_end(&node.log(small_segments())), 0);
     assert_eq!(purged_end(&open(&node)), 2);
 
-    node.manager.write_format_4();
+    node.use_format(4);
     append_flushed(&node, &open(&node), keyed(1, Some(1)));
     assert_eq!(purged_end(&open(&node.restart())), 2);
 }
@@ -207,7 +207,7 @@ proptest! {
                 Step::RestartLeader(seed) => {
                     drop(leader);
                     leader_node = leader_node.crash(seed);
-                    leader_node.manager.write_format_4();
+                    leader_node.use_format(4);
                     leader = open(&leader_node);
                     leader.advance_high_watermark(leader.offsets().flushed_end);
                     resume(&leader, &follower);

@@ -493,7 +493,7 @@ fn a_log_whose_producer_state_lacks_a_hole_still_gets_checkpoints() {
     disk.remove_file(&snapshot).expect("there");
     write(&disk, &segment(0), b"y", 100);
     let node = Node::start(disk);
-    node.manager.write_format_5();
+    node.manager.raise_format(5);
     let log = node.log(small_segments());
     assert!(log.damage().needs_replay);
     append_flushed(&node, &log, batch(&["durable"]));
@@ -818,7 +818,7 @@ fn an_older_copy_of_the_checkpoint_is_not_used_after_a_clean_shutdown() {
     for config in [expiring, compacting] {
         for known in [0, 10, 40] {
             let node = Node::start(SimDisk::new());
-            node.manager.write_format_4();
+            node.use_format(4);
             let fill = |count| {
                 for _ in 0..count {
                     let log = node.log(config.clone());
@@ -843,7 +843,7 @@ fn an_older_copy_of_the_checkpoint_is_not_used_after_a_clean_shutdown() {
             assert_eq!(read_all(&log), expected, "{known} known");
             assert_eq!(log.end_state(), EndState::Unverified);
 
-            node.manager.write_format_4();
+            node.use_format(4);
             let log = node.restart().log(config.clone());
             assert_eq!(read_all(&log), expected, "{known} known");
         }

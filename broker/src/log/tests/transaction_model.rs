@@ -176,7 +176,7 @@ impl Model {
     fn run(&mut self, node: Node, step: Step) -> Node {
         let log = open(&node);
         if self.writes_format_4 {
-            node.manager.write_format_4();
+            node.use_format(4);
         }
         // Half of the compactions have room for two keys only, and so end within a segment.
         node.manager.set_options(LogManagerOptions {

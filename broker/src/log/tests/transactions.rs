@@ -53,7 +53,7 @@ impl Fixture {
         disk.damage(&segment, &Damage::FlipBit(8 * byte))
             .expect("there");
         let node = Node::try_start(disk, true).expect("starts");
-        node.manager.write_format_5();
+        node.manager.raise_format(5);
         Self::on(node, self.version)
     }
 

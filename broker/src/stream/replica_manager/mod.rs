@@ -161,17 +161,13 @@ impl ReplicaManager {
         if image.supports(Capability::DamageReports) {
             self.signals.enable_damage_reports();
         }
-        if image.supports(Capability::CheckpointCopy) {
-            self.logs.write_format_5()?;
-        }
+        self.logs.raise_format(image.cluster_version().get())?;
         let mut changes = ImageChanges::new(self, image);
         match &before {
             None => changes.apply_first()?,
             Some(before) => changes.apply_since(before)?,
         }
-        if image.supports(Capability::PurgedEnds) {
-            self.logs.write_format_4();
-        }
+        self.logs.set_has_topic_settings();
         if image.supports(Capability::EarlySend) {
             self.signals.early_send.enable();
         }
