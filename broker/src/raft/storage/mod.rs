@@ -29,6 +29,7 @@ use super::error::RaftError;
 
 mod damage;
 mod first_snapshot;
+mod leftovers;
 mod limits;
 mod marks;
 mod proto;

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use chronik_base::io::disk::{Disk, DiskFile, OpenMode, remove_if_there};
 use prost::Message as _;
 
+use super::leftovers::{numbers_of_log, remove_leftovers};
 use super::proto;
 use super::record::{self, HEADER_BYTES, LogEnd};
 use super::reserve_file::ReserveFile;
@@ -83,6 +84,7 @@ impl LogSegments {
         segment_bytes: u64,
         reserve_file: Arc<ReserveFile>,
     ) -> Result<(Self, Vec<proto::LogRecord>), RaftError> {
+        remove_leftovers(disk.as_ref(), dir)?;
         let log = read_log(disk.as_ref(), dir)?;
         let next_number = log.last().map_or(0, |last| last.number + 1);
         let mut segments = Self {
@@ -107,7 +109,7 @@ impl LogSegments {
     /// Refuses what a clean shutdown cannot have left: a record that is not whole, or a newest
     /// segment without records. Reads only, so a refusal changes nothing.
     pub fn check_clean_shutdown(disk: &dyn Disk, dir: &Path) -> Result<(), RaftError> {
-        let numbers = numbers(disk, dir)?;
+        let numbers = numbers_of_log(disk, dir)?;
         let Some(newest) = numbers.last() else {
             let what = "its log is missing, although the node was shut down cleanly";
             return Err(RaftError::corrupt(dir, what));
@@ -293,7 +295,7 @@ impl LogSegments {
 
 /// Reads all segments, oldest first. Refuses what no crash can have left. Changes nothing.
 pub(super) fn read_log(disk: &dyn Disk, dir: &Path) -> Result<Vec<SegmentContents>, RaftError> {
-    let numbers = numbers(disk, dir)?;
+    let numbers = numbers_of_log(disk, dir)?;
     let mut log: Vec<SegmentContents> = Vec::new();
     for number in &numbers {
         let contents = read_segment(disk, dir, *number, Some(number) == numbers.last())?;
@@ -314,7 +316,7 @@ pub(super) fn read_log(disk: &dyn Disk, dir: &Path) -> Result<Vec<SegmentContent
     Ok(log)
 }
 
-fn read_segment(
+pub(super) fn read_segment(
     disk: &dyn Disk,
     dir: &Path,
     number: u64,

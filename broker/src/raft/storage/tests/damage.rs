@@ -270,3 +270,27 @@ proptest! {
         prop_assert!(checked.is_ok(), "{checked:?}");
     }
 }
+
+#[test]
+fn segments_that_a_snapshot_has_replaced_are_no_damage_when_a_copy_brings_them_back() {
+    for later_appends in [0, 3] {
+        let (disk, mut model, mut storage) = written();
+        let first_pass = names(&disk, dir()).into_iter();
+        let first_pass: Vec<_> = first_pass.map(|it| (contents(&disk, &it), it)).collect();
+        let steps = [APPEND; 12].into_iter().chain([Step::Compact(255)]);
+        for step in steps.chain(std::iter::repeat_n(APPEND, later_appends)) {
+            let after = next(&model, &step);
+            storage = carry_out(&disk, storage, &model, &after, &step).expect("no faults");
+            model = after;
+        }
+        let own = names(&disk, dir());
+        let leftovers = first_pass.iter().filter(|it| !own.contains(&it.1));
+        for (bytes, name) in leftovers {
+            write(&disk, name, bytes);
+        }
+        assert!(names(&disk, dir()).len() > own.len() + 1);
+        check(&disk).expect("intact");
+        assert_eq!(open_tracked(&disk).last_index(), Ok(model.last()));
+        assert_eq!(names(&disk, dir()), own);
+    }
+}
