@@ -38,6 +38,25 @@ pub(super) fn read_epoch(
     decode(&bytes).ok_or_else(damaged).map(Some)
 }
 
+/// The epoch of the last shutdown, if that was clean. A mark from before the last run counts as damaged:
+/// it is a leftover of a copy, and would hide a crash.
+pub(super) fn read_clean_shutdown(
+    disk: &dyn Disk,
+    dir: &Path,
+) -> Result<Option<BrokerEpoch>, DataDirError> {
+    let Some(epoch) = read_epoch(disk, dir, CLEAN_SHUTDOWN_FILE)? else {
+        return Ok(None);
+    };
+    match read_epoch(disk, dir, LAST_RUN_FILE) {
+        Ok(Some(last_run)) if last_run > epoch => Err(DataDirError::Damaged {
+            path: dir.join(CLEAN_SHUTDOWN_FILE),
+            what: format!("it is of broker epoch {epoch}, but the last run had {last_run}"),
+        }),
+        Err(error) if !error.is_damage() => Err(error),
+        _ => Ok(Some(epoch)),
+    }
+}
+
 fn decode(bytes: &[u8]) -> Option<BrokerEpoch> {
     let text = std::str::from_utf8(bytes).ok()?;
     let (number, rest) = text.split_once('\n')?;

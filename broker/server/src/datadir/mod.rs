@@ -322,7 +322,7 @@ impl DataDir {
             unflushed,
             _lock: lock,
         };
-        match clean_shutdown::read_epoch(dir.disk.as_ref(), path, CLEAN_SHUTDOWN_FILE) {
+        match clean_shutdown::read_clean_shutdown(dir.disk.as_ref(), path) {
             Ok(epoch) => dir.clean_shutdown = epoch,
             Err(error) if error.is_damage() => {
                 tracing::warn!(%error, "the last shutdown does not count as clean");

@@ -12,7 +12,7 @@ use chronik_core::log::offline_check::{CheckReport, Finding, FindingKind, check_
 use chronik_core::raft::storage::RaftWalStorage;
 use chronik_core::wal::check_journal;
 
-use super::clean_shutdown::{CLEAN_SHUTDOWN_FILE, read_epoch};
+use super::clean_shutdown::{CLEAN_SHUTDOWN_FILE, read_clean_shutdown};
 use super::files::is_empty;
 use super::identity::{IDENTITY_FILE, read_both, read_identity};
 use super::{DataDirError, JOURNAL_DIR, LOCK_FILE, META, WAL_DIR, io_error};
@@ -30,7 +30,7 @@ pub fn verify(
         Ok(_) | Err(DataDirError::Damaged { .. }) => {}
         Err(error) => return Err(error),
     }
-    let is_clean = matches!(read_epoch(&*disk, path, CLEAN_SHUTDOWN_FILE), Ok(Some(_)));
+    let is_clean = matches!(read_clean_shutdown(&*disk, path), Ok(Some(_)));
     let mut report = check_logs(&disk, path, is_clean, progress);
     report.findings.extend(verify_node_files(&*disk, path));
     Ok(Some(report))
@@ -66,7 +66,7 @@ pub fn verify_node_files(disk: &dyn Disk, path: &Path) -> Vec<Finding> {
     };
     let copies = read_both(disk, path).map(|found| found.finding());
     add(&path.join(IDENTITY_FILE), stored.and(copies));
-    let epoch = read_epoch(disk, path, CLEAN_SHUTDOWN_FILE);
+    let epoch = read_clean_shutdown(disk, path);
     let is_clean = matches!(epoch, Ok(Some(_)));
     let unreadable = epoch.err().map(|error| error.to_string());
     add(&path.join(CLEAN_SHUTDOWN_FILE), Ok(unreadable));
