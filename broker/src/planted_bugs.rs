@@ -30,6 +30,8 @@ pub enum PlantedBug {
     StaleReplicaResumes,
     /// A leader that has lost the end of its log makes its followers truncate theirs.
     DamagedLeaderTruncates,
+    /// Recovery takes a leftover file for the end of its log, and sets all later segments aside.
+    LeftoverEndsLog,
     /// Markers are sent before the record that prepares them is committed.
     MarkerBeforePrepare,
     /// A marker does not clear the verification guard of its producer.

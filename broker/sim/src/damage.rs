@@ -36,16 +36,19 @@ const SCRUBBER_SETTINGS: [(&str, &str); 2] = [
 /// So many offsets in a row may be damaged on the same node.
 const OFFSETS_PER_RANGE: i64 = 16;
 /// Less than the pause before a node that has stopped is started again.
-const STOP_POLL_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const STOP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The ends of the names of the files that can be rebuilt from the segments.
 const DERIVED_FILES: [&str; 3] = [".index", ".txnindex", ".snapshot"];
 /// Below the data directory. Only the first shows that the second is older than it should be.
-const METADATA_FILES: [&str; 2] = ["metadata-end", "wal/__meta"];
+pub(super) const METADATA_FILES: [&str; 2] = ["metadata-end", "wal/__meta"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum DamagePlan {
     OneNode(i32),
     AllNodes,
+    /// This and the next are in [`super::accidents`].
+    Leftovers,
+    TwoMoments(i32),
 }
 
 #[derive(Default)]
@@ -93,6 +96,7 @@ impl Nemesis {
         let machine = match plan.expect("the scenario has this fault") {
             DamagePlan::OneNode(id) => &cluster.machines[id as usize],
             DamagePlan::AllNodes => cluster.random_machine(),
+            accident => return self.move_directories(accident).await,
         };
         let ending = match cluster.rng.below(4) {
             0 => &cluster.machines[..],
@@ -196,7 +200,7 @@ impl Nemesis {
 }
 
 /// No protocol survives a voter that forgets entries without a trace, if only one other has them.
-fn others_have_the_metadata(cluster: &Cluster, machine: &Machine) -> bool {
+pub(super) fn others_have_the_metadata(cluster: &Cluster, machine: &Machine) -> bool {
     let newest = cluster.newest_image().map(|image| image.index());
     let mut others = cluster.serving_nodes();
     others.retain(|it| it.process.machine != machine.id && Some(it.raft.image().index()) == newest);
@@ -204,7 +208,7 @@ fn others_have_the_metadata(cluster: &Cluster, machine: &Machine) -> bool {
 }
 
 /// The contents of `partition.json` in each directory that has a readable one.
-fn topic_ids(disk: &SimDisk) -> BTreeMap<PathBuf, Vec<u8>> {
+pub(super) fn topic_ids(disk: &SimDisk) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut files = disk.files(Path::new(DATA_DIR));
     files.retain(|(path, _)| path.ends_with("partition.json"));
     let read = |(path, length): (PathBuf, u64)| {
@@ -216,7 +220,7 @@ fn topic_ids(disk: &SimDisk) -> BTreeMap<PathBuf, Vec<u8>> {
     files.into_iter().filter_map(read).collect()
 }
 
-fn is_of_partition(path: &Path) -> bool {
+pub(super) fn is_of_partition(path: &Path) -> bool {
     path.to_string_lossy().contains("/wal/topic-")
 }
 

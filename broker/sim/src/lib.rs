@@ -28,6 +28,7 @@
 #![cfg(test)]
 
 mod absences;
+mod accidents;
 mod batches;
 mod checker;
 mod clock;

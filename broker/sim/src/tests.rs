@@ -115,6 +115,7 @@ fn report(seed: u64, scenario: ScenarioVersion, violation: &str, last_notes: &st
         None if scenario.has_key_writers => " ABSENCES=1",
         None if scenario.store.is_some() => " STORE=1",
         None if scenario.mirrors.is_some() => " MIRRORS=1",
+        None if scenario.has_accidents() => " ACCIDENTS=1",
         None if scenario.damage.is_some() => " DAMAGE=1",
         None => "",
     };
@@ -314,6 +315,7 @@ fn plants_by_hand() {
         None if scenario(first).has_key_writers => &[PlantedBug::StaleReplicaResumes],
         None if scenario(first).store.is_some() => &PlantedBug::OF_OBJECT_STORAGE,
         None if scenario(first).mirrors.is_some() => &PlantedBug::OF_MIRRORS,
+        None if scenario(first).has_accidents() => &[PlantedBug::LeftoverEndsLog],
         None if scenario(first).damage.is_some() => &[PlantedBug::DamagedLeaderTruncates],
         None => &PlantedBug::OF_REPLICATION,
     };
@@ -341,6 +343,8 @@ fn selected_scenario() -> ScenarioVersion {
         Scenario::with_mirrors
     } else if number("DAMAGE") == Some(1) {
         Scenario::with_damage
+    } else if number("ACCIDENTS") == Some(1) {
+        Scenario::with_accidents
     } else {
         Scenario::from_seed
     }

@@ -4,6 +4,7 @@
 
 use std::collections::HashMap;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -26,6 +27,8 @@ const FORMAT_4_VERSION: u32 = 3;
 /// Adds `LogCheckpoint::local_start`. Only written if that is above a log start, which needs cluster
 /// version 4.
 const LOCAL_START_VERSION: u32 = 4;
+/// Adds `LogCheckpoint::unlisted`. Only written from cluster version 6 on.
+const UNLISTED_VERSION: u32 = 5;
 /// No checkpoint is larger than this: 10,000 partitions take a few MiB.
 const MAX_FILE_BYTES: u64 = 1 << 30;
 /// Encoded size of a log without epochs and segments.
@@ -86,9 +89,26 @@ pub struct LogCheckpoint {
     pub epochs: LeaderEpochCache,
     /// The segments; the last one as far as the recovery point.
     pub segments: Vec<SegmentCheckpoint>,
+    /// Segments that begin at these offsets may be missing from `segments`, because they are being
+    /// replaced. Below the recovery point there are no others. `None` if that is not recorded.
+    pub unlisted: Option<Range<Offset>>,
 }
 
 impl LogCheckpoint {
+    /// Takes segments out of the list.
+    fn unlist(&mut self, is_invalid: impl Fn(&SegmentCheckpoint) -> bool) {
+        for segment in self.segments.extract_if(.., |it| is_invalid(it)) {
+            let (start, end) = (segment.base, segment.end.max(segment.base.plus(1)));
+            self.unlisted = self.unlisted.take().map(|others| {
+                if others.is_empty() {
+                    start..end
+                } else {
+                    others.start.min(start)..others.end.max(end)
+                }
+            });
+        }
+    }
+
     /// A log without records, epochs and producers that begins at `start`.
     pub fn empty(start: Offset) -> Self {
         Self {
@@ -102,6 +122,7 @@ impl LogCheckpoint {
             replay_from: start,
             epochs: LeaderEpochCache::default(),
             segments: Vec::new(),
+            unlisted: None,
         }
     }
 }
@@ -116,7 +137,9 @@ pub fn encode(checkpoint: &Checkpoint) -> Vec<u8> {
         segments.any(|segment| segment.aborted != TransactionIndexCheckpoint::default());
     let needs_format_4 =
         |log: &LogCheckpoint| log.purged_end.is_some() || log.replay_from < log.recovery_point;
-    let version = if checkpoint.values().any(|it| it.local_start > it.log_start) {
+    let version = if checkpoint.values().any(|it| it.unlisted.is_some()) {
+        UNLISTED_VERSION
+    } else if checkpoint.values().any(|it| it.local_start > it.log_start) {
         LOCAL_START_VERSION
     } else if checkpoint.values().any(needs_format_4) {
         FORMAT_4_VERSION
@@ -144,6 +167,11 @@ pub fn encode(checkpoint: &Checkpoint) -> Vec<u8> {
             writer.i64(log.replay_from.get());
         }
         writer.i64(log.producer_snapshot.map_or(-1, Offset::get));
+        if version >= UNLISTED_VERSION {
+            let unlisted = log.unlisted.as_ref();
+            writer.i64(unlisted.map_or(-1, |it| it.start.get()));
+            writer.i64(unlisted.map_or(-1, |it| it.end.get()));
+        }
         log.epochs.encode(&mut writer);
         writer.u32(log.segments.len() as u32);
         for segment in &log.segments {
@@ -163,7 +191,7 @@ pub fn encode(checkpoint: &Checkpoint) -> Vec<u8> {
 
 /// Decodes the checkpoint file; `None` if it is damaged.
 pub fn decode(file: &[u8]) -> Option<Checkpoint> {
-    let (mut reader, version) = Reader::new(file, LOCAL_START_VERSION)?;
+    let (mut reader, version) = Reader::new(file, UNLISTED_VERSION)?;
     let mut checkpoint = Checkpoint::new();
     for _ in 0..reader.count(LOG_BYTES)? {
         let topic = TopicId::from_bytes(reader.raw()?)?;
@@ -195,6 +223,12 @@ fn decode_log(reader: &mut Reader<'_>, version: u32) -> Option<LogCheckpoint> {
         (None, recovery_point)
     };
     let producer_snapshot = Offset::try_from(reader.i64()?).ok();
+    let unlisted = if version >= UNLISTED_VERSION {
+        let [start, end] = [reader.i64()?, reader.i64()?].map(|it| Offset::try_from(it).ok());
+        start.zip(end).map(|(start, end)| start..end)
+    } else {
+        None
+    };
     let epochs = LeaderEpochCache::decode(reader)?;
     let mut segments = Vec::new();
     for _ in 0..reader.count(SEGMENT_BYTES)? {
@@ -228,6 +262,7 @@ fn decode_log(reader: &mut Reader<'_>, version: u32) -> Option<LogCheckpoint> {
         replay_from,
         epochs,
         segments,
+        unlisted,
     })
 }
 
@@ -295,8 +330,14 @@ impl CurrentCheckpoint {
         }
     }
 
-    /// Adds a segment that was replaced or truncated, unless it reaches beyond the recovery point.
-    fn insert_segment(&mut self, id: &TopicPartition, segment: SegmentCheckpoint) {
+    /// Adds a segment that has replaced all up to `replaced_end`, unless it reaches beyond the recovery
+    /// point.
+    fn insert_segment(
+        &mut self,
+        id: &TopicPartition,
+        segment: SegmentCheckpoint,
+        replaced_end: Offset,
+    ) {
         let fits = |log: &&mut LogCheckpoint| {
             let is_followed = log.segments.last().is_some_and(|it| it.base > segment.base);
             is_followed || segment.end == log.recovery_point
@@ -307,6 +348,12 @@ impl CurrentCheckpoint {
                 .binary_search_by_key(&segment.base, |it| it.base)
         {
             log.segments.insert(at, segment);
+            if let Some(unlisted) = &mut log.unlisted
+                && segment.base <= unlisted.start
+                && unlisted.end <= replaced_end
+            {
+                *unlisted = Offset::FIRST..Offset::FIRST;
+            }
             self.changes += 1;
         }
     }
@@ -457,11 +504,12 @@ impl CheckpointFile {
         disk: &dyn Disk,
         id: &TopicPartition,
         segment: SegmentCheckpoint,
+        replaced_end: Offset,
     ) -> Result<(), LogError> {
         if !self.format.has(FormatFeature::CheckpointCopy) {
             return Ok(());
         }
-        self.current().insert_segment(id, segment);
+        self.current().insert_segment(id, segment, replaced_end);
         match self.save_changes(disk) {
             Err(error) if error.is_retriable() => {
                 tracing::debug!(%error, "the next checkpoint gets the segment");
@@ -485,7 +533,7 @@ impl CheckpointFile {
             return Ok(());
         };
         let before = log.clone();
-        log.segments.retain(|segment| !is_invalid(segment));
+        log.unlist(is_invalid);
         if let Some(end) = end {
             log.recovery_point = log.recovery_point.min(end);
             log.replay_from = log.replay_from.min(end);
@@ -536,6 +584,7 @@ mod tests {
             replay_from: Offset::new(9),
             epochs,
             segments: vec![segment],
+            unlisted: None,
         };
         Checkpoint::from([(id, log)])
     }
@@ -548,6 +597,11 @@ mod tests {
             log.purged_end = Some(Offset::new(6));
         }
         assert_eq!(decode(&encode(&purged)), Some(purged));
+        let mut listed = example();
+        for log in listed.values_mut() {
+            log.unlisted = Some(Offset::new(1)..Offset::new(4));
+        }
+        assert_eq!(decode(&encode(&listed)), Some(listed));
         let mut tiered = example();
         for log in tiered.values_mut() {
             log.log_start = Offset::new(1);

@@ -18,6 +18,7 @@ use super::error::LogError;
 use super::format::DataFormat;
 use super::health::EndState;
 use super::read_ahead::ReadAheadPool;
+use super::set_aside::SetAside;
 use super::shutdown::ShutdownSignal;
 use crate::wal::{GroupCommitWal, WalError};
 
@@ -36,6 +37,7 @@ pub(super) struct LogContext {
     pub unidentified: Mutex<BTreeMap<PathBuf, PathBuf>>,
     /// Directory for the bytes that recovery removes from logs.
     pub damaged_dir: PathBuf,
+    pub set_aside_by_recovery: Mutex<Vec<SetAside>>,
     /// What a log gets that is opened or created now.
     pub end_state: Mutex<EndState>,
     pub delayed_deletions: Mutex<Vec<DelayedDeletion>>,

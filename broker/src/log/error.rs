@@ -138,6 +138,9 @@ pub enum LogError {
     /// The data directory has failed or stalled, or was replaced or removed.
     #[error("the data directory {0} is offline")]
     DirOffline(PathBuf),
+    /// Records were to be removed for a reason that does not hold. They are still there.
+    #[error("refusing to remove records: {0}")]
+    Unproven(String),
     #[error(transparent)]
     Wal(#[from] WalError),
 }
@@ -162,9 +165,11 @@ impl LogError {
         match self {
             Self::Corrupt { .. } | Self::Damaged { .. } => true,
             Self::Io { action, source, .. } => *action == "reading" && is_lost_content(source),
-            Self::Replaced(_) | Self::FolderTaken { .. } | Self::DirOffline(_) | Self::Wal(_) => {
-                false
-            }
+            Self::Replaced(_)
+            | Self::FolderTaken { .. }
+            | Self::DirOffline(_)
+            | Self::Unproven(_)
+            | Self::Wal(_) => false,
         }
     }
 
@@ -182,7 +187,11 @@ impl LogError {
         match self {
             Self::Io { source, .. } => is_full_error(source) || is_out_of_descriptors(source),
             Self::FolderTaken { .. } | Self::DirOffline(_) => true,
-            Self::Corrupt { .. } | Self::Damaged { .. } | Self::Replaced(_) | Self::Wal(_) => false,
+            Self::Corrupt { .. }
+            | Self::Damaged { .. }
+            | Self::Replaced(_)
+            | Self::Unproven(_)
+            | Self::Wal(_) => false,
         }
     }
 }

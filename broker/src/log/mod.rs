@@ -23,6 +23,7 @@
 //! - `compaction`: `cleanup.policy=compact`
 //! - `repair`: fills the holes of damaged segments
 //! - `manager`: all logs of a data directory, and their background work
+//! - `deletion`: the reasons for which records leave a log
 //! - `offline_check`: checks the logs of a stopped node
 //! - `dirs`: all data directories: which one has a replica, and moves between them
 
@@ -33,6 +34,7 @@ mod codec;
 mod compaction;
 mod config;
 mod context;
+mod deletion;
 mod digest;
 mod dir_status;
 mod dirs;
@@ -63,6 +65,7 @@ pub use broker_topic_stats::{BrokerTopicMetrics, ClientBytes, TopicCounter, Topi
 pub use config::{
     CleanupPolicy, LogConfig, LogManagerOptions, RemotePolicy, TieringConfig, TopicCompression,
 };
+pub use deletion::{DELETION_REASONS, RemovalReason, StartReason, TruncationReason};
 pub use digest::{DigestQueue, RangeDigest};
 pub use dir_status::{DirState, DirStatus, LogCounters, NodeLogState};
 pub use dirs::{

@@ -16,6 +16,7 @@ use chronik_base::record::{BatchBuilder, EndTransactionMarker, TransactionResult
 
 use super::compaction::{CompactedFile, replace_group};
 use super::context::LogCounters;
+use super::deletion::SetAsideReason;
 use super::empty_batch::empty_batches;
 use super::error::{LogError, ReadError};
 use super::leader_epochs::LeaderEpochCache;
@@ -526,7 +527,12 @@ impl SegmentRewrite {
             hole.map_or(0, |hole| hole.bytes.start)
         });
         if let Some(from) = self.is_own_wrong.then_some(0).or(lost_from) {
-            set_aside::keep_copy(log.context(), file.path(), from.into()..u64::MAX);
+            set_aside::keep_copy(
+                log.context(),
+                file.path(),
+                from.into()..u64::MAX,
+                SetAsideReason::Damaged,
+            );
             set_aside::enforce_limits(log.context());
         }
         if sources.iter().any(|it| it.cleaned_end < end) && maintenance.cleaned_end > base {

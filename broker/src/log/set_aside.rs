@@ -1,16 +1,18 @@
-//! Keeps the bytes that recovery removes from a log. Mostly they are writes that a crash has
-//! interrupted, but recovery can't always tell those from damage.
+//! Keeps the bytes that leave a log although they may have the only copy of some records. Mostly they are
+//! writes that a crash has interrupted.
 
 use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use chronik_base::deletion::{self, Amount};
 use chronik_base::io::disk::{
     BLOCK_BYTES, DiskFile, OpenMode, create_dir_durably, remove_if_there,
 };
 
 use super::context::LogContext;
-use super::error::is_lost_content;
+use super::deletion::{SET_ASIDE_LIMIT, SetAsideReason};
+use super::error::{LogError, is_lost_content};
 
 /// Below the data directory.
 pub(super) const DAMAGED_DIR: &str = "damaged/logs";
@@ -19,49 +21,98 @@ pub(super) const DAMAGED_DIR: &str = "damaged/logs";
 const MAX_BYTES: u64 = 1 << 30;
 const MAX_FILES: usize = 1000;
 const TORN_SUFFIX: &str = ".torn";
+/// Files with this suffix are never deleted, and don't count for the limits.
+const UNEXPLAINED_SUFFIX: &str = ".unexplained";
 const CHUNK_BYTES: usize = 64 << 10;
 /// Leaves room for the rest of a file name.
 const MAX_TOPIC_BYTES: usize = 150;
 
+/// The bytes of a segment from some position on, which recovery has removed from their log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct SetAside {
+    pub path: PathBuf,
+    pub from: u64,
+    pub reason: SetAsideReason,
+}
+
+fn suffix(reason: SetAsideReason) -> &'static str {
+    match reason {
+        SetAsideReason::InterruptedWrite => TORN_SUFFIX,
+        SetAsideReason::Unexplained => UNEXPLAINED_SUFFIX,
+        SetAsideReason::Leftover => ".leftover",
+        SetAsideReason::Damaged => "",
+        SetAsideReason::Truncated(_) => ".truncated",
+    }
+}
+
 /// Copies these bytes of a segment, unless it has only zeros there. A failure is only
 /// logged, because a node with a full disk must start all the same.
-pub(super) fn keep_copy(context: &LogContext, segment: &Path, bytes: Range<u64>) {
-    log_outcome(segment, bytes.start, copy(context, segment, bytes, ""));
+pub(super) fn keep_copy(
+    context: &LogContext,
+    segment: &Path,
+    bytes: Range<u64>,
+    reason: SetAsideReason,
+) {
+    let from = bytes.start;
+    report(
+        segment,
+        from,
+        reason,
+        copy(context, segment, bytes, suffix(reason)),
+    );
 }
 
-/// Like [`keep_copy`], for the end of a segment that a crash may have left incomplete.
-pub(super) fn keep_torn_tail(context: &LogContext, segment: &Path, from: u64) {
-    let copied = copy(context, segment, from..u64::MAX, TORN_SUFFIX);
-    log_outcome(segment, from, copied);
-}
-
-/// Moves a whole segment, unless it is empty. That needs no space for its bytes. A failure is only
-/// logged, as in [`keep_copy`]. The caller removes what is left, and syncs the log's directory.
-pub(super) fn move_segment(context: &LogContext, segment: &Path) {
+/// Moves a whole segment, which needs no space for its bytes. A failure is only logged, as in
+/// [`keep_copy`], but an unexplained segment then gets another name where it is. The caller removes
+/// what is left, and syncs the log's directory.
+pub(super) fn move_segment(
+    context: &LogContext,
+    segment: &Path,
+    reason: SetAsideReason,
+) -> Result<(), LogError> {
     let disk = &*context.disk;
-    let moved = || {
-        if disk.open(segment, OpenMode::Read)?.is_empty()? {
-            return Ok(None);
-        }
-        let path = context.damaged_dir.join(copy_name(context, segment, 0));
-        create_dir_durably(disk, &context.damaged_dir)?;
+    let name = copy_name(context, segment, 0) + suffix(reason);
+    let move_to = |dir: &Path| {
+        let (path, bytes) = (dir.join(&name), disk.open(segment, OpenMode::Read)?.len()?);
+        create_dir_durably(disk, dir)?;
         disk.rename(segment, &path)?;
-        disk.sync_dir(&context.damaged_dir)?;
-        Ok(Some(path))
+        disk.sync_dir(dir)?;
+        Ok(Some((path, bytes)))
     };
-    log_outcome(segment, 0, moved());
+    let mut moved = move_to(&context.damaged_dir);
+    if moved.is_err() && reason == SetAsideReason::Unexplained {
+        let folder = segment.parent().expect("a segment is in a directory");
+        moved = Ok(move_to(folder).map_err(LogError::io("setting aside", segment))?);
+    }
+    report(segment, 0, reason, moved);
+    Ok(())
 }
 
-fn log_outcome(segment: &Path, from: u64, kept: io::Result<Option<PathBuf>>) {
-    let path = segment.display();
-    match kept {
-        Ok(None) => {}
-        Ok(Some(copy)) => {
-            tracing::warn!(%path, from, copy = %copy.display(), "bytes that do not continue their log were set aside");
-        }
+/// Logs and counts what was kept: its path and its size.
+fn report(
+    segment: &Path,
+    from: u64,
+    why: SetAsideReason,
+    kept: io::Result<Option<(PathBuf, u64)>>,
+) {
+    let (path, reason) = (segment.display(), why.name());
+    let (copy, bytes) = match kept {
+        Ok(None) => return,
+        Ok(Some(kept)) => kept,
         Err(error) => {
-            tracing::error!(%path, from, %error, "cannot set aside bytes that do not continue their log");
+            tracing::error!(%path, from, reason, %error, "cannot set aside bytes that do not continue their log");
+            return;
         }
+    };
+    // A truncation counts what it removes.
+    if !matches!(why, SetAsideReason::Truncated(_)) {
+        deletion::count(reason, Amount { items: 0, bytes });
+    }
+    let copy = copy.display();
+    if why == SetAsideReason::Unexplained {
+        tracing::error!(%path, from, reason, %copy, "bytes that do not continue their log were set aside; they may have acknowledged records, and are never deleted");
+    } else {
+        tracing::warn!(%path, from, reason, %copy, "bytes that do not continue their log were set aside");
     }
 }
 
@@ -70,7 +121,7 @@ fn copy(
     segment: &Path,
     bytes: Range<u64>,
     suffix: &str,
-) -> io::Result<Option<PathBuf>> {
+) -> io::Result<Option<(PathBuf, u64)>> {
     let disk = &*context.disk;
     let source = disk.open(segment, OpenMode::Read)?;
     let (from, length) = (bytes.start, source.len()?.min(bytes.end));
@@ -101,7 +152,7 @@ fn copy(
         return Err(error);
     }
     disk.sync_dir(&context.damaged_dir)?;
-    Ok(Some(path))
+    Ok(Some((path, length - from)))
 }
 
 /// Fills `buffer`, with zeros for the blocks that the disk cannot read.
@@ -144,7 +195,7 @@ fn delete_oldest(context: &LogContext) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         other => other?,
     };
-    entries.retain(|entry| !entry.is_dir);
+    entries.retain(|entry| !entry.is_dir && !entry.name.ends_with(UNEXPLAINED_SUFFIX));
     entries.sort_unstable_by(|one, other| other.name.cmp(&one.name));
     if let Some((_, older)) = entries.split_first_mut() {
         older.sort_by_key(|entry| entry.name.ends_with(TORN_SUFFIX));
@@ -152,9 +203,18 @@ fn delete_oldest(context: &LogContext) -> io::Result<()> {
     let mut bytes = 0;
     for (rank, entry) in entries.iter().enumerate() {
         let path = context.damaged_dir.join(&entry.name);
-        bytes += disk.open(&path, OpenMode::Read)?.len()?;
+        let length = disk.open(&path, OpenMode::Read)?.len()?;
+        bytes += length;
         if rank > 0 && (bytes > MAX_BYTES || rank >= MAX_FILES) {
             remove_if_there(disk, &path)?;
+            deletion::count(
+                SET_ASIDE_LIMIT,
+                Amount {
+                    items: 0,
+                    bytes: length,
+                },
+            );
+            tracing::info!(path = %path.display(), reason = SET_ASIDE_LIMIT, "deleted bytes that were set aside");
         }
     }
     Ok(())

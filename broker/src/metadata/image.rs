@@ -271,6 +271,11 @@ impl Image {
         self.deleted_topics.iter().copied()
     }
 
+    /// Whether the topic is one of [`Self::deleted_topics`].
+    pub fn was_deleted(&self, topic: TopicId) -> bool {
+        self.deleted_topics.iter().rev().any(|it| *it == topic)
+    }
+
     /// All partitions, by topic id.
     pub fn partitions(
         &self,

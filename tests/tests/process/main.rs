@@ -34,6 +34,7 @@ mod listeners;
 mod metrics;
 mod mirroring;
 mod mixed;
+mod moved_directories;
 mod object_storage;
 mod offsets_topic;
 mod partitions;

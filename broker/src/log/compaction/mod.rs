@@ -20,6 +20,7 @@ mod upload_limit;
 
 use std::path::Path;
 
+use chronik_base::deletion::{self, Amount};
 use chronik_base::ids::Offset;
 use chronik_base::record::batch::BatchHeader;
 use chronik_base::record::compression::STORED_SIZE_LIMIT;
@@ -35,6 +36,7 @@ use upload_limit::upload_limit;
 
 use super::checkpoint::SegmentCheckpoint;
 use super::context::{LogContext, LogCounters};
+use super::deletion::COMPACTION;
 use super::error::LogError;
 use super::files::{self, CLEANED_SUFFIX};
 use super::partition_log::Log;
@@ -207,6 +209,11 @@ fn compact_group(
         return Ok(false);
     }
     let bytes = u64::from(compacted.segment.size());
+    let old_bytes: u64 = group.iter().map(|it| u64::from(it.size())).sum();
+    let removed = Amount {
+        items: compacted.removed_records,
+        bytes: old_bytes.saturating_sub(bytes),
+    };
     let replaced = output
         .finish(&compacted.segment)
         .and_then(|()| remove_outdated_snapshots(log, maintenance, &compacted))
@@ -221,6 +228,8 @@ fn compact_group(
     match replaced {
         Ok(()) => {
             LogCounters::add(&context.counters.compaction_bytes_written, bytes);
+            deletion::count(COMPACTION, removed);
+            tracing::debug!(log = %log.name(), reason = COMPACTION, base = %group[0].base(), records = removed.items, "records were removed");
             Ok(true)
         }
         // On a full disk the file would take up space until the next attempt.
@@ -238,6 +247,7 @@ struct CompactedGroup {
     /// Its file is still that of the group's first segment.
     segment: Segment,
     is_changed: bool,
+    removed_records: u64,
     last_removed_marker: Option<Offset>,
     /// The end of the last batch that has lost a tombstone or a marker.
     purged_end: Option<Offset>,
@@ -270,7 +280,7 @@ fn write_compacted(
     throttle: &mut Throttle<'_>,
 ) -> Result<Option<CompactedGroup>, LogError> {
     let mut is_changed = group.len() > 1;
-    let mut last_removed_marker = None;
+    let (mut removed_records, mut last_removed_marker) = (0, None);
     let mut compacted = Segment::replacement(group);
     for segment in group {
         let file = segment.file();
@@ -302,6 +312,7 @@ fn write_compacted(
                     return Ok(None);
                 }
             }
+            removed_records += u64::from(batch.header.count.unsigned_abs());
             let bytes = match &filtered {
                 FilteredBatch::Unchanged => batch.bytes,
                 FilteredBatch::Changed(bytes) => bytes,
@@ -314,6 +325,7 @@ fn write_compacted(
             };
             let header = BatchHeader::read_stored(bytes)
                 .expect("a valid batch because it was just read or written");
+            removed_records -= u64::from(header.count.unsigned_abs());
             compacted.grow(&header);
             if is_changed {
                 output.write(bytes, |count| throttle.add(count))?;
@@ -323,6 +335,7 @@ fn write_compacted(
     Ok(Some(CompactedGroup {
         segment: compacted,
         is_changed,
+        removed_records,
         last_removed_marker,
         purged_end: filter.take_purged_end(),
     }))
@@ -388,7 +401,7 @@ pub(super) fn replace_group(
     // with the swap file, so nothing newer may be written there.
     finish_replacement(log, context, &replaced, compacted, purged_end, end)
         .map_err(|error| context.fail_half_done(&error))?;
-    log.add_to_checkpoint(new)
+    log.add_to_checkpoint(new, end)
 }
 
 /// The steps after the compacted segment is complete under its swap name.

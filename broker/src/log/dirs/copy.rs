@@ -12,6 +12,7 @@ use chronik_base::ids::{Offset, TopicPartition};
 use chronik_base::io::disk::{Disk, OpenMode, ReadAt as _, create_dir_durably, remove_if_there};
 
 use super::dir::LogDir;
+use crate::log::deletion::{RemovalReason, StartReason};
 use crate::log::error::LogError;
 use crate::log::files;
 use crate::log::manager::LogManager;
@@ -210,7 +211,7 @@ impl LogCopy {
         let end = copy.offsets().log_end;
         if end != offsets.log_end {
             self.target_logs
-                .delete(&log.id())
+                .delete(&log.id(), RemovalReason::OtherDirectory)
                 .map_err(|error| self.target_logs.context().fail_half_done(&error))?;
             return Err(LogError::Corrupt {
                 path: log.folder().to_owned(),
@@ -222,7 +223,7 @@ impl LogCopy {
             });
         }
         copy.advance_high_watermark(offsets.high_watermark);
-        copy.advance_log_start(offsets.log_start);
+        copy.advance_log_start(offsets.log_start, StartReason::Leader);
         Ok(copy)
     }
 

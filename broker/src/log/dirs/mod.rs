@@ -35,6 +35,7 @@ pub use self::moves::{FutureReplica, MoveError};
 use self::placement::Placement;
 use super::broker_topic_stats::TopicTotals;
 use super::config::{LogConfig, LogManagerOptions, RemotePolicy};
+use super::deletion::RemovalReason;
 use super::dir_status::{LogCounters, NodeLogState};
 use super::error::LogError;
 use super::health::DamagedLogs;
@@ -82,7 +83,7 @@ struct DirsState {
 /// What becomes of a log that the node no longer uses.
 #[derive(Debug, Clone, Copy)]
 enum Removal {
-    Delete,
+    Delete(RemovalReason),
     /// It is moved to the stray directory, for this reason.
     SetAside(&'static str),
 }
@@ -320,8 +321,8 @@ impl LogDirs {
 
     /// Closes and deletes a replica's log. One in an offline directory is deleted when that is back.
     /// Blocks.
-    pub fn delete(&self, id: &TopicPartition) -> Result<(), LogError> {
-        self.remove(*id, Removal::Delete)
+    pub fn delete(&self, id: &TopicPartition, reason: RemovalReason) -> Result<(), LogError> {
+        self.remove(*id, Removal::Delete(reason))
     }
 
     /// Like `delete`, but moves the log to the stray directory. `why` is for the operator.
@@ -397,7 +398,7 @@ impl LogDirs {
 
     fn remove_log(&self, id: TopicPartition, at: usize, removal: Removal) -> Result<(), LogError> {
         self.dirs[at].run(move |logs| match removal {
-            Removal::Delete => logs.delete(&id),
+            Removal::Delete(reason) => logs.delete(&id, reason),
             Removal::SetAside(why) => logs.set_aside(&id, why),
         })
     }

@@ -16,6 +16,7 @@ use chronik_base::ids::TopicPartition;
 use super::assignments::Move;
 use super::copy::{CopyStep, LogCopy};
 use super::{DirsState, LogDir, LogDirs, METADATA_DIR, Removal};
+use crate::log::deletion::RemovalReason;
 use crate::log::error::LogError;
 use crate::log::partition_log::Log;
 
@@ -177,7 +178,9 @@ impl LogDirs {
             tracing::info!(log = log.name(), to = %self.dirs[target].path().display(), "moved a replica to another data directory");
         }
         let unused = if is_wanted { source } else { target };
-        state.leftovers.insert((id, unused), Removal::Delete);
+        state
+            .leftovers
+            .insert((id, unused), Removal::Delete(RemovalReason::OtherDirectory));
         Ok(())
     }
 

@@ -6,6 +6,7 @@ use chronik_base::ids::TopicPartition;
 use uuid::Uuid;
 
 use super::{DirsState, LogDirs, METADATA_DIR, Removal};
+use crate::log::deletion::RemovalReason;
 
 impl LogDirs {
     /// Gives each replica one log at most, and notes the others as leftovers. Returns the replicas
@@ -61,7 +62,7 @@ impl LogDirs {
             let is_copy =
                 last_move.is_some_and(|it| [Some(it.source), Some(it.target)].contains(&directory));
             let removal = if is_copy && found.contains(&chosen) {
-                Removal::Delete
+                Removal::Delete(RemovalReason::OtherDirectory)
             } else {
                 Removal::SetAside("the replica belongs in another data directory")
             };

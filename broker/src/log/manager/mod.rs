@@ -30,6 +30,7 @@ use super::broker_topic_stats::TopicTotals;
 use super::checkpoint::{CheckpointFile, CurrentCheckpoint};
 use super::config::{LogConfig, LogManagerOptions};
 use super::context::{LogContext, LogCounters};
+use super::deletion::{self, RemovalReason};
 use super::dir_status::DirStatus;
 use super::error::LogError;
 use super::files::DELETED_SUFFIX;
@@ -148,6 +149,7 @@ impl LogManager {
             stray_dir: data_dir.join(STRAY_DIR),
             unidentified: Mutex::default(),
             damaged_dir: data_dir.join(DAMAGED_DIR),
+            set_aside_by_recovery: Mutex::default(),
             end_state: Mutex::default(),
             delayed_deletions: Mutex::default(),
             shutdown: ShutdownSignal::default(),
@@ -171,7 +173,9 @@ impl LogManager {
         let mode = RecoveryMode {
             checkpoint_status,
             is_synced,
-            is_tail_durable: clean_shutdown || has_journal_loss,
+            is_tail_durable: clean_shutdown
+                || has_journal_loss
+                || checkpoint_status == CheckpointStatus::Missing,
         };
         let stored_end_state = lost_logs::stored_end_state(&context, &root)?;
         *context.end_state.lock() = if checkpoint_status == CheckpointStatus::CleanShutdown {
@@ -327,9 +331,9 @@ impl LogManager {
     }
 
     /// Closes and deletes a partition's log, durably. Blocks.
-    pub fn delete(&self, id: &TopicPartition) -> Result<(), LogError> {
+    pub fn delete(&self, id: &TopicPartition, reason: RemovalReason) -> Result<(), LogError> {
         let _changing = self.changing.lock();
-        self.close_and_remove(id, Removal::Delete)
+        self.close_and_remove(id, Removal::Delete(reason))
     }
 
     /// Closes the log of a partition that this node should not have, and moves its directory to the
@@ -347,6 +351,17 @@ impl LogManager {
         };
         log.state().close();
         self.remove_folder(&log, removal)?;
+        let reason = match removal {
+            Removal::Delete(reason) => reason.name(),
+            Removal::Stray(_) => deletion::STRAY,
+        };
+        let offsets = log.offsets();
+        deletion::record(
+            log.name(),
+            reason,
+            offsets.local_start..offsets.log_end,
+            log.size_bytes(),
+        );
         self.logs.write().remove(id);
         self.context.topic_stats.remove_log(log.topic());
         Ok(())
@@ -365,7 +380,7 @@ impl LogManager {
             .map_err(LogError::io("looking for", folder))?
         {
             match removal {
-                Removal::Delete => self.delete_folder(log)?,
+                Removal::Delete(_) => self.delete_folder(log)?,
                 Removal::Stray(why) => {
                     let stray = StrayFolder {
                         path: folder,
@@ -463,7 +478,7 @@ impl LogManager {
 /// What happens to the directory of a log that is removed.
 #[derive(Clone, Copy)]
 enum Removal<'a> {
-    Delete,
+    Delete(RemovalReason),
     /// The directory is moved to the stray directory, for this reason.
     Stray(&'a str),
 }

@@ -38,16 +38,18 @@ impl Log {
         })
     }
 
-    /// Saves a synced segment that has replaced others, so that its loss is noticed from now on. Blocks.
+    /// Saves a synced segment that has replaced all up to `replaced_end`, so that its loss is noticed from
+    /// now on. Blocks.
     pub(in crate::log) fn add_to_checkpoint(
         &self,
         mut segment: SegmentCheckpoint,
+        replaced_end: Offset,
     ) -> Result<(), LogError> {
         let hole = self.state.lock().unreplayed_from();
         if hole.is_some_and(|hole| segment.end > hole) {
             segment.aborted = TransactionIndexCheckpoint::UNKNOWN;
         }
-        (self.context.checkpoints).add_segment(&*self.context.disk, &self.id, segment)
+        (self.context.checkpoints).add_segment(&*self.context.disk, &self.id, segment, replaced_end)
     }
 
     pub(crate) fn has_start_moved_since_checkpoint(&self) -> bool {
@@ -97,6 +99,8 @@ impl Log {
             replay_from: replay_from.unwrap_or(state.log_end()),
             epochs: state.epochs().below(state.log_end()),
             segments: state.segments().iter().map(Segment::checkpoint).collect(),
+            unlisted: (self.context.format.has(FormatFeature::UnlistedSegments))
+                .then_some(Offset::FIRST..Offset::FIRST),
         };
         if let Some(hole) = hole {
             // Retention must not remove batches that the replay needs.

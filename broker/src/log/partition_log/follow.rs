@@ -10,6 +10,7 @@ use chronik_base::record::batch::{BatchHeader, NO_TIMESTAMP};
 
 use super::Log;
 use crate::log::context::LogCounters;
+use crate::log::deletion::StartReason;
 use crate::log::empty_batch::{MAX_GAP, empty_batches};
 use crate::log::error::AppendError;
 use crate::log::state::{AppendSize, LogState, PlacedBatch};
@@ -59,12 +60,12 @@ impl Log {
         self.fill_gap(&mut state, to, epoch, NO_TIMESTAMP)
     }
 
-    /// Moves the log start forward to the leader's, but not past the high watermark.
-    pub fn advance_log_start(&self, to: Offset) {
+    /// Moves the log start forward to that of another copy, but not past the high watermark.
+    pub fn advance_log_start(&self, to: Offset, reason: StartReason) {
         let mut state = self.state.lock();
         if !state.is_closed() {
             let to = to.min(state.high_watermark());
-            state.advance_log_start(to);
+            state.advance_log_start(to, reason);
         }
     }
 

@@ -8,6 +8,7 @@ use chronik_base::ids::Offset;
 
 use super::retention::{expired_segments, removable_segments};
 use super::{LocalStart, Log};
+use crate::log::deletion::StartReason;
 use crate::log::error::{LogError, ReadError};
 use crate::log::producer_state::ProducerStateManager;
 use crate::log::segment::Segment;
@@ -122,7 +123,7 @@ impl Log {
         if state.has_remote_records() {
             let start = state.local_start();
             tracing::info!(log = %self.name, log_start = %start, "the topic is no longer tiered, so the log starts at its first local record");
-            state.advance_log_start(start);
+            state.advance_log_start(start, StartReason::TieringDisabled);
         }
     }
 

@@ -9,6 +9,7 @@ use chronik_base::record::batch::NO_TIMESTAMP;
 use parking_lot::MutexGuard;
 
 use super::{LocalStart, Log};
+use crate::log::deletion::TruncationReason;
 use crate::log::empty_batch::{MAX_GAP, empty_batches};
 use crate::log::error::{AppendError, LogError};
 use crate::log::state::LogState;
@@ -116,7 +117,7 @@ impl Log {
     /// Drops all records, and begins again at `start`, as all other replicas will. Durable when this
     /// returns. Blocks.
     pub(crate) fn restart_mirror_at(&self, start: Offset) -> Result<(), LogError> {
-        self.truncate_fully_and_start_at(LocalStart::at(start))?;
+        self.truncate_fully_and_start_at(LocalStart::at(start), TruncationReason::MirrorReset)?;
         self.state.lock().accept_any_epoch();
         Ok(())
     }

@@ -42,6 +42,7 @@ pub use restart::LocalStart;
 use super::broker_topic_stats::{BrokerTopicMetrics, ClientBytes, TopicCounter};
 use super::config::LogConfig;
 use super::context::{LogContext, LogCounters};
+use super::deletion::StartReason;
 use super::error::ReadError;
 use super::health::EndState;
 use super::leader_epochs::LeaderEpochCache;
@@ -104,16 +105,17 @@ impl Log {
         let end_state = *context.end_state.lock();
         let holes = parts.state.segments().iter().flat_map(Segment::holes);
         LogCounters::add(&context.counters.holes_found, holes.count() as u64);
+        let name = format!("{topic}-{}", id.partition);
         let log = Arc::new_cyclic(|weak_self| Self {
             id,
             topic: topic.into(),
             topic_metrics: context.topic_stats.topic(topic),
             client_bytes: Arc::default(),
-            name: format!("{topic}-{}", id.partition).into(),
+            name: name.as_str().into(),
             folder,
             context,
             config: ArcSwap::new(config),
-            state: Mutex::new(parts.state),
+            state: Mutex::new(parts.state.named(&name)),
             metadata_file: parts.metadata_file,
             listener: RwLock::new(None),
             segment_listener: Arc::clone(&parts.segment_listener),
@@ -292,7 +294,7 @@ impl Log {
                 end: state.high_watermark(),
             });
         }
-        state.advance_log_start(to);
+        state.advance_log_start(to, StartReason::DeleteRecords);
         Ok(state.log_start())
     }
 

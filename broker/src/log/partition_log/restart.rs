@@ -3,7 +3,9 @@
 use chronik_base::ids::Offset;
 
 use super::Log;
+use super::truncate::total_size;
 use crate::log::checkpoint::LogCheckpoint;
+use crate::log::deletion::{self, TruncationReason};
 use crate::log::error::LogError;
 use crate::log::files::sync_folder;
 use crate::log::leader_epochs::LeaderEpochCache;
@@ -41,17 +43,23 @@ impl Log {
     /// meanwhile the log is empty at offset 0, or lacks only its end. There must be no appends
     /// meanwhile. Ends a running compaction. Does nothing if the log is being deleted. A failure after
     /// the first record was removed ends the node. Blocks.
-    pub fn truncate_fully_and_start_at(&self, start: LocalStart) -> Result<(), LogError> {
+    pub fn truncate_fully_and_start_at(
+        &self,
+        start: LocalStart,
+        reason: TruncationReason,
+    ) -> Result<(), LogError> {
         let mut maintenance = self.lock_maintenance_urgently();
         if self.state.lock().is_closed() {
             return Ok(());
         }
-        self.start_again_at(start, &mut maintenance)
+        self.check_truncation(start.offset, reason)?;
+        self.start_again_at(start, reason, &mut maintenance)
     }
 
     pub(super) fn start_again_at(
         &self,
         mut start: LocalStart,
+        reason: TruncationReason,
         maintenance: &mut MaintenanceState,
     ) -> Result<(), LogError> {
         assert!(
@@ -72,22 +80,38 @@ impl Log {
         if !keeps_checkpoint {
             checkpoints.remove_durably(disk, &self.id)?;
         }
-        let (bases, had_records) = {
+        let (bases, segments, offsets) = {
             let state = self.state.lock();
-            let had_records =
-                !state.orphans().is_empty() || state.segments().iter().any(|it| it.size() > 0);
-            (bases_newest_first(&state), had_records)
+            (
+                bases_newest_first(&state),
+                state.segments().to_vec(),
+                state.offsets(),
+            )
         };
-        self.remove_files(maintenance, &bases)
-            .and_then(|()| self.store_empty_log(maintenance, &start, keeps_checkpoint))
-            .map_err(|error| {
-                if had_records {
-                    self.context.fail_half_done(&error)
-                } else {
-                    // Nothing was lost, so the caller may try again.
-                    error
-                }
-            })?;
+        let removed_bytes = total_size(&segments);
+        let had_records = removed_bytes > 0 || bases.len() > segments.len();
+        self.keep_last_copy(
+            &segments,
+            None,
+            offsets.local_start..offsets.high_watermark,
+            reason,
+        )
+        .and_then(|()| self.remove_files(maintenance, &bases))
+        .and_then(|()| self.store_empty_log(maintenance, &start, keeps_checkpoint))
+        .map_err(|error| {
+            if had_records {
+                self.context.fail_half_done(&error)
+            } else {
+                // Nothing was lost, so the caller may try again.
+                error
+            }
+        })?;
+        deletion::record(
+            &self.name,
+            reason.name(),
+            offsets.local_start..offsets.log_end,
+            removed_bytes,
+        );
         let file = self.new_segment_file(start.offset);
         let now_ms = self.context.clock.wall_ms();
         let mut state = self.state.lock();

@@ -9,6 +9,7 @@ use chronik_base::io::disk::{is_full_error, remove_if_there};
 
 use super::Log;
 use crate::log::context::LogCounters;
+use crate::log::deletion::StartReason;
 use crate::log::error::LogError;
 use crate::log::files::{self, DELETED_SUFFIX};
 use crate::log::segment::{Segment, remove_index_files, remove_segment_files};
@@ -56,7 +57,7 @@ impl Log {
             if let Some(new_start) =
                 new_start.filter(|base| expired > 0 && *base <= state.high_watermark())
             {
-                state.advance_log_start(new_start);
+                state.advance_log_start(new_start, StartReason::Retention);
             }
         }
         removable_segments(&state, state.local_start()) > 0

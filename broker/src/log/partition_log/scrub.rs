@@ -7,6 +7,7 @@ use chronik_base::io::disk::{ReadAt as _, create_dir_durably};
 
 use super::Log;
 use crate::log::context::LogCounters;
+use crate::log::deletion::SetAsideReason;
 use crate::log::digest::{DigestBuilder, RangeDigest};
 use crate::log::error::{LogError, is_lost_content};
 use crate::log::producer_state::load_snapshot;
@@ -159,7 +160,12 @@ impl Log {
             return Ok(());
         };
         let file = segment.file();
-        set_aside::keep_copy(&self.context, file.path(), bytes.clone());
+        set_aside::keep_copy(
+            &self.context,
+            file.path(),
+            bytes.clone(),
+            SetAsideReason::Damaged,
+        );
         set_aside::enforce_limits(&self.context);
         let hole = Hole {
             bytes: bytes.start as u32..bytes.end as u32,

@@ -1,6 +1,7 @@
 //! Truncation: a follower removes the records that its leader does not have (KIP-101).
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use chronik_base::ids::Offset;
@@ -8,12 +9,15 @@ use chronik_base::io::disk::{DiskFile, OpenMode};
 
 use super::{LocalStart, Log};
 use crate::log::checkpoint::SegmentCheckpoint;
+use crate::log::deletion::{self, SetAsideReason, TruncationReason};
 use crate::log::error::LogError;
 use crate::log::files;
 use crate::log::producer_state::{ProducerStateManager, replay_producer_state};
 use crate::log::segment::index::IndexTarget;
 use crate::log::segment::{ReadSource, Segment, first_hole, remove_segment_files};
+use crate::log::set_aside;
 use crate::log::state::{LogState, MaintenanceState};
+use crate::log::types::LogOffsets;
 use crate::wal::WalFile;
 
 impl Log {
@@ -24,7 +28,7 @@ impl Log {
     /// The truncation is durable when this returns. There must be no appends meanwhile. Ends a
     /// running compaction. Does nothing if the log is being deleted. If data that is needed cannot
     /// be read, the log stays as it was; a later failure ends the node. Blocks.
-    pub fn truncate_to(&self, to: Offset) -> Result<(), LogError> {
+    pub fn truncate_to(&self, to: Offset, reason: TruncationReason) -> Result<(), LogError> {
         if self.has_nothing_after(to) {
             return Ok(());
         }
@@ -32,7 +36,7 @@ impl Log {
         if self.has_nothing_after(to) {
             return Ok(());
         }
-        let offsets = self.offsets();
+        let offsets = self.check_truncation(to, reason)?;
         let (log_start, to) = (offsets.log_start, to.max(offsets.local_start));
         self.write_metadata_file()?;
         for file in self.files_to_retire(to) {
@@ -55,7 +59,7 @@ impl Log {
         if end <= log_start {
             // All records are removed. The log continues at its start, which may have been within a
             // batch.
-            return self.start_again_at(LocalStart::at(log_start), &mut maintenance);
+            return self.start_again_at(LocalStart::at(log_start), reason, &mut maintenance);
         }
         let (producers, skipped) = self
             .producers_at(to, &maintenance, kept)
@@ -72,8 +76,16 @@ impl Log {
             is_changed,
             Some(end),
         )?;
-        self.truncate_files(&mut maintenance, removed, &last, &*file, to)
+        self.keep_last_copy(removed, Some(&last), to..offsets.high_watermark, reason)
+            .and_then(|()| self.truncate_files(&mut maintenance, removed, &last, &*file, to))
             .map_err(|error| self.context.fail_half_done(&error))?;
+        let removed_bytes = total_size(&segments) - total_size(before) - u64::from(last.size());
+        deletion::record(
+            &self.name,
+            reason.name(),
+            end..offsets.log_end,
+            removed_bytes,
+        );
 
         let truncated = last.checkpoint();
         let mut state = self.state.lock();
@@ -87,7 +99,50 @@ impl Log {
         if truncated.size == 0 {
             return Ok(());
         }
-        self.add_to_checkpoint(truncated)
+        self.add_to_checkpoint(truncated, Offset::new(i64::MAX))
+    }
+
+    /// Fails unless the reason allows that the log ends at `end`. Returns the offsets that were checked.
+    pub(super) fn check_truncation(
+        &self,
+        end: Offset,
+        reason: TruncationReason,
+    ) -> Result<LogOffsets, LogError> {
+        let offsets = self.offsets();
+        if reason.allows(&offsets, end) {
+            return Ok(offsets);
+        }
+        Err(LogError::Unproven(format!(
+            "{} would end at offset {end} for the reason {}, but has the high watermark {}",
+            self.name,
+            reason.name(),
+            offsets.high_watermark
+        )))
+    }
+
+    /// Sets aside what a truncation removes, if no other copy of its `committed` records may be left: the
+    /// `removed` segments, and the bytes after the end of the `shortened` one.
+    pub(super) fn keep_last_copy(
+        &self,
+        removed: &[Segment],
+        shortened: Option<&Segment>,
+        committed: Range<Offset>,
+        reason: TruncationReason,
+    ) -> Result<(), LogError> {
+        if committed.is_empty() || !reason.may_take_last_copy() {
+            return Ok(());
+        }
+        let reason = SetAsideReason::Truncated(reason);
+        // Newest first, so that a crash in between leaves a log that only lacks its end.
+        for segment in removed.iter().rev().filter(|it| it.size() > 0) {
+            set_aside::move_segment(&self.context, segment.file().path(), reason)?;
+        }
+        if let Some(segment) = shortened {
+            let bytes = segment.size().into()..u64::MAX;
+            set_aside::keep_copy(&self.context, segment.file().path(), bytes, reason);
+        }
+        set_aside::enforce_limits(&self.context);
+        Ok(())
     }
 
     /// Makes sure that `partition.json` is durable. After a truncation everything that is left counts
@@ -239,6 +294,10 @@ impl Log {
         );
         Ok(truncated)
     }
+}
+
+pub(super) fn total_size(segments: &[Segment]) -> u64 {
+    segments.iter().map(|it| u64::from(it.size())).sum()
 }
 
 /// The number of segments that remain after a truncation to `to`. The first one always does,

@@ -11,6 +11,7 @@ use chronik_base::record::batch::{ATTRIBUTES_AT, BatchHeader, HEADER_BYTES};
 use crc_fast::{CrcAlgorithm, Digest};
 
 use super::folder::FolderContent;
+use super::layout::is_leftover_bug_planted;
 use super::{CheckpointStatus, Recovery};
 use crate::log::checkpoint::SegmentCheckpoint;
 use crate::log::error::{LogError, is_lost_content};
@@ -27,6 +28,8 @@ pub(super) struct Findings {
     pub suspects: Suspects,
     /// The bases of the batches whose epochs are out of order.
     pub wrong_epochs: BTreeSet<Offset>,
+    /// The bases of the files whose first offsets a segment before them has.
+    pub covered: BTreeSet<Offset>,
     pub end_state: EndState,
 }
 
@@ -85,13 +88,14 @@ impl Recovery<'_> {
 
     /// Finds the holes in the part of a segment that the checkpoint has, if there is a sign of any.
     pub(super) fn survey_known_part(
-        &self,
+        &mut self,
         file: &SegmentFile,
         known: &SegmentCheckpoint,
     ) -> Result<(), LogError> {
         let is_sealed = self.newest_in_checkpoint() != Some(known);
         let (length, size) = (file.length()?, u64::from(known.size));
         let has_its_length = length == size || (length > size && !is_sealed);
+        self.contradicts_checkpoint |= known.size > 0 && !has_its_length;
         if known.size > 0 && (!has_its_length || self.found.suspects.contains_key(&known.base)) {
             let epochs = |offset| self.epochs.span_at(offset);
             let end = Boundary {
@@ -163,6 +167,30 @@ impl Recovery<'_> {
         segment.file().add_hole(hole.clone());
         self.skip_hole(segment, &hole);
         segment.set_all_flushed();
+    }
+
+    /// Everything below the recovery point was durable, so a log that ends there is damaged.
+    pub(super) fn reach_recovery_point(&mut self) -> Result<(), LogError> {
+        let Some(checkpoint) = self.checkpoint.filter(|_| !is_leftover_bug_planted()) else {
+            return Ok(());
+        };
+        let end = self.recovery_point;
+        let is_short = |last: &mut Segment| last.end().max(checkpoint.local_start) < end;
+        let Some(mut last) = self.segments.pop_if(is_short) else {
+            return Ok(());
+        };
+        // An empty segment has no file, and compaction may have removed the records before it.
+        let ends_with_gap =
+            self.known_segment(last.base()).is_some() && self.known_segment(end).is_some();
+        if !ends_with_gap {
+            let length = u32::try_from(last.file().length()?).unwrap_or(u32::MAX);
+            self.end_with_hole(&mut last, length, end);
+        }
+        self.segments.push(last);
+        if ends_with_gap {
+            self.add_empty_segment(end);
+        }
+        Ok(())
     }
 
     /// Continues a segment after a hole whose batches recovery had to read.

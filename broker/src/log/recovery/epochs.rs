@@ -5,22 +5,22 @@ use chronik_base::ids::Offset;
 use chronik_base::io::disk::OpenMode;
 use chronik_base::record::batch::BatchHeader;
 
-use super::Recovery;
 use super::damage::header_at;
+use super::{AttemptError, Recovery};
 use crate::log::error::{LogError, is_lost_content};
 use crate::log::files;
 use crate::log::segment::{Hole, Segment};
 
 impl Recovery<'_> {
     /// Takes the segment's next batch, whose epoch is lower than that of the one before. If one of the
-    /// two is damaged, notes that and fails, so that the next attempt skips it. Otherwise the log ends
+    /// two is damaged, notes that, so that the next attempt skips it. Otherwise the log ends
     /// here, before the remains of an older one.
     pub(super) fn find_wrong_epochs(
         &mut self,
         segment: &Segment,
         header: &BatchHeader,
         next: Option<Offset>,
-    ) -> Result<(), LogError> {
+    ) -> Result<(), AttemptError> {
         let after = u64::from(segment.size()) + header.size() as u64;
         let following = self.following_header(segment, after, next)?;
         let following = following.filter(|it| it.base_offset > header.last_offset());
@@ -33,10 +33,16 @@ impl Recovery<'_> {
             return Ok(());
         }
         let wrong = &mut self.found.wrong_epochs;
+        let known = wrong.len();
         wrong.extend(raised.map(|(base, _)| base));
         wrong.extend(is_lowered.then(|| header.base()));
+        if wrong.len() > known {
+            return Err(AttemptError::Retry);
+        }
         let position = segment.size().into();
-        Err((segment.file()).corrupt(position, "the leader epoch decreases"))
+        Err((segment.file())
+            .corrupt(position, "the leader epoch decreases")
+            .into())
     }
 
     /// The header at a position of the segment. At its end, that is the first one of the next segment.

@@ -1,11 +1,13 @@
 //! The files in a partition's directory at the start of the node.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use chronik_base::ids::Offset;
 use chronik_base::io::disk::{Disk, remove_if_there};
 
+use super::layout::is_leftover_swap;
+use crate::log::checkpoint::LogCheckpoint;
 use crate::log::error::LogError;
 use crate::log::files::{self, CLEANED_SUFFIX, DELETED_SUFFIX};
 use crate::log::segment::finish_swap;
@@ -16,11 +18,17 @@ pub(super) struct FolderContent {
     pub segments: Vec<Offset>,
     pub snapshots: Vec<Offset>,
     pub has_local_start_file: bool,
+    /// Swap files that must not replace anything.
+    pub leftover_swaps: Vec<PathBuf>,
 }
 
 /// Finishes what a crash has interrupted, and returns the remaining files. Incomplete compacted
 /// segments are removed, complete ones replace the old segments, and delayed deletions are done.
-pub(super) fn clean_up_folder(disk: &dyn Disk, folder: &Path) -> Result<FolderContent, LogError> {
+pub(super) fn clean_up_folder(
+    disk: &dyn Disk,
+    folder: &Path,
+    checkpoint: Option<&LogCheckpoint>,
+) -> Result<FolderContent, LogError> {
     let entries = match disk.list(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             return Ok(FolderContent::default());
@@ -45,6 +53,12 @@ pub(super) fn clean_up_folder(disk: &dyn Disk, folder: &Path) -> Result<FolderCo
         }
     }
     for (base, end) in swaps {
+        if checkpoint.is_some_and(|it| is_leftover_swap(it, base, end)) {
+            content
+                .leftover_swaps
+                .push(files::swap_path(folder, base, end));
+            continue;
+        }
         finish_swap(disk, folder, base, end, &content.segments)?;
         content
             .segments

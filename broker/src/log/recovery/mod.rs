@@ -5,11 +5,12 @@
 //! durable. The WAL has already restored everything that was. Of the rest, batches are kept as long
 //! as they are valid, their offsets are contiguous and their epochs don't decrease. What follows is
 //! set aside and truncated, durably, before anything is appended. Batches that were durable are never
-//! truncated: see `damage`.
+//! truncated: see `damage`. Files that are no part of the log never displace those that are: see `layout`.
 
 mod damage;
 mod epochs;
 mod folder;
+mod layout;
 mod log_start;
 mod tail;
 mod transactions;
@@ -19,9 +20,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use chronik_base::ids::{LeaderEpoch, Offset};
-use chronik_base::io::disk::{OpenMode, remove_if_there};
+use chronik_base::io::disk::remove_if_there;
 use damage::{Findings, add_suspect};
-use folder::{FolderContent, clean_up_folder, split_deleted};
+use folder::{FolderContent, clean_up_folder};
+use layout::is_leftover_bug_planted;
 
 use super::checkpoint::{LogCheckpoint, SegmentCheckpoint};
 use super::context::LogContext;
@@ -32,10 +34,7 @@ use super::leader_epochs::LeaderEpochCache;
 use super::producer_state::{
     ProducerSnapshots, ProducerStateManager, SnapshotCoverage, load_snapshot, replay_producer_state,
 };
-use super::segment::{
-    DEFAULT_INDEX_INTERVAL_BYTES, Segment, SegmentFile, SegmentListenerCell, remove_segment_files,
-};
-use super::set_aside::move_segment;
+use super::segment::{DEFAULT_INDEX_INTERVAL_BYTES, Segment, SegmentFile, SegmentListenerCell};
 use super::state::{LogState, MaintenanceState, PurgeState, RecoveredState};
 
 /// What is known about the checkpoint of all logs.
@@ -57,7 +56,7 @@ pub(super) struct RecoveryMode {
     /// cache.
     pub is_synced: bool,
     /// Whether a bad batch between intact ones is damage, also after the checkpoint. That is so after a
-    /// clean shutdown, and if the journal has lost rounds.
+    /// clean shutdown, if the journal has lost rounds, and without a checkpoint.
     pub is_tail_durable: bool,
 }
 
@@ -82,8 +81,7 @@ pub(super) fn recover(
     // Each attempt knows of one more damaged segment or batch, and skips it.
     let mut found = Findings::default();
     loop {
-        let wrong_epochs = found.wrong_epochs.len();
-        let content = clean_up_folder(&*context.disk, folder)?;
+        let content = clean_up_folder(&*context.disk, folder, checkpoint)?;
         let mut recovery = Recovery {
             context,
             folder,
@@ -109,14 +107,28 @@ pub(super) fn recover(
             lost_transaction_indexes: BTreeSet::new(),
             unreplayed_from: None,
             last_gap_end: Offset::FIRST,
+            contradicts_checkpoint: false,
             end: None,
         };
         match recovery.run(content) {
             Ok((state, maintenance)) => return Ok((state, maintenance, found.end_state)),
-            Err(_) if found.wrong_epochs.len() > wrong_epochs => {}
-            Err(error) if add_suspect(&mut found.suspects, &error) => {}
-            Err(error) => return Err(error),
+            Err(AttemptError::Retry) => {}
+            Err(AttemptError::Failed(error)) if add_suspect(&mut found.suspects, &error) => {}
+            Err(AttemptError::Failed(error)) => return Err(error),
         }
+    }
+}
+
+/// Why an attempt to recover a log has ended early.
+enum AttemptError {
+    /// It has added to the findings, so the next attempt gets further.
+    Retry,
+    Failed(LogError),
+}
+
+impl From<LogError> for AttemptError {
+    fn from(error: LogError) -> Self {
+        Self::Failed(error)
     }
 }
 
@@ -148,33 +160,40 @@ struct Recovery<'a> {
     unreplayed_from: Option<Offset>,
     /// The end of the last batch with gaps that is not in the checkpoint.
     last_gap_end: Offset,
+    /// A segment of the checkpoint is missing, or has another length.
+    contradicts_checkpoint: bool,
     /// The end of the segments so far.
     end: Option<Offset>,
 }
 
-impl Recovery<'_> {
+impl<'a> Recovery<'a> {
     fn run(
         &mut self,
         mut content: FolderContent,
-    ) -> Result<(LogState, MaintenanceState), LogError> {
+    ) -> Result<(LogState, MaintenanceState), AttemptError> {
         let local_start = self.checkpoint.map(|checkpoint| checkpoint.local_start);
         self.create_missing_segments(&mut content)?;
         let local_start_file = self.load_local_start_file(&content)?;
-        let leftovers = self.leftover_segments(&content.segments)?;
-        content.segments.retain(|base| !leftovers.contains(base));
-        let (mut unneeded, bases) = split_deleted(&content.segments, local_start);
-        unneeded.extend(leftovers);
+        let layout = self.layout(&content)?;
         self.load_producers()?;
-        let mut is_intact = true;
-        for (at, base) in bases.iter().enumerate() {
-            if is_intact {
-                is_intact = self.open_segment(*base, bases.get(at + 1).copied())?;
-            } else {
-                move_segment(self.context, &files::segment_path(self.folder, *base));
-                unneeded.push(*base);
+        let mut unopened = &layout.segments[..];
+        while let Some((&base, later)) = unopened.split_first() {
+            let expected = self.end.unwrap_or(base);
+            if base < expected && self.known_segment(base).is_none() && !is_leftover_bug_planted() {
+                // As from before a truncation, after which the log got other borders.
+                self.found.covered.insert(base);
+                return Err(AttemptError::Retry);
+            }
+            if !self.may_follow(expected, base) || self.has_lost_beginning(base) {
+                break;
+            }
+            unopened = later;
+            if !self.open_segment(base, later)? {
+                break;
             }
         }
-        self.remove_segments(&unneeded)?;
+        self.remove_other_files(&layout, unopened)?;
+        self.reach_recovery_point()?;
         let end = self.open_active_segment(local_start)?;
         let first_base = self.segments[0].base();
         let local_start = local_start.unwrap_or(first_base).max(first_base).min(end);
@@ -186,29 +205,6 @@ impl Recovery<'_> {
         let (state, mut maintenance) = self.finish(log_start, local_start, end, snapshots);
         maintenance.has_local_start_file = content.has_local_start_file;
         Ok((state, maintenance))
-    }
-
-    /// The empty files among the compacted segments that the checkpoint does not know. Releases up to
-    /// 0.2 could leave one within the offsets of another segment, where it would look like a gap.
-    fn leftover_segments(&self, bases: &[Offset]) -> Result<Vec<Offset>, LogError> {
-        let known = self.checkpoint.map_or(&[][..], |it| &it.segments);
-        let mut leftovers = Vec::new();
-        for &base in bases.iter().skip(1).rev().skip(1) {
-            if self.must_be_contiguous(base)
-                || known.binary_search_by_key(&base, |it| it.base).is_ok()
-            {
-                continue;
-            }
-            let path = files::segment_path(self.folder, base);
-            let file = self.context.disk.open(&path, OpenMode::Read);
-            if file
-                .and_then(|it| it.is_empty())
-                .map_err(LogError::io("reading", &path))?
-            {
-                leftovers.push(base);
-            }
-        }
-        Ok(leftovers)
     }
 
     fn finish(
@@ -291,22 +287,17 @@ impl Recovery<'_> {
         purge
     }
 
-    /// Opens a segment, and reads the part that is not in the checkpoint. `next` is the base of the
-    /// segment after it. Returns whether that one may follow.
-    fn open_segment(&mut self, base: Offset, next: Option<Offset>) -> Result<bool, LogError> {
-        let expected = self.end.unwrap_or(base);
-        if !self.may_follow(expected, base) || self.has_lost_beginning(base) {
-            move_segment(self.context, &files::segment_path(self.folder, base));
-            self.remove_segments(&[base])?;
-            return Ok(false);
-        }
+    /// Opens a segment, and reads the part that is not in the checkpoint. Returns whether the `later`
+    /// ones may follow.
+    fn open_segment(&mut self, base: Offset, later: &[Offset]) -> Result<bool, AttemptError> {
+        let (expected, next) = (self.end.unwrap_or(base), later.first().copied());
         let listener = Arc::clone(self.listener);
         let file = SegmentFile::open(&self.context.wal, self.folder, base, listener);
-        let known = self
-            .checkpoint
-            .and_then(|checkpoint| checkpoint.segments.iter().find(|it| it.base == base));
+        let known = self.known_segment(base);
         if let Some(checkpoint) = known {
             self.survey_known_part(&file, checkpoint)?;
+        } else {
+            self.find_covered(&file, later)?;
         }
         let now_ms = self.context.clock.wall_ms();
         let mut segment = match known {
@@ -334,7 +325,7 @@ impl Recovery<'_> {
         // A file after the end of a clean shutdown has appends that a full disk has refused.
         let is_last = is_trusted && known == self.newest_in_checkpoint();
         if let Some(next) = next.filter(|next| is_intact && !is_last && *next > segment.end())
-            && self.mode.is_tail_durable
+            && (self.mode.is_tail_durable || self.contradicts_checkpoint)
             && !self.may_follow(segment.end().max(expected), next)
         {
             self.end_with_hole(&mut segment, 0, next);
@@ -374,6 +365,12 @@ impl Recovery<'_> {
         )
     }
 
+    fn known_segment(&self, base: Offset) -> Option<&'a SegmentCheckpoint> {
+        let known = &self.checkpoint?.segments;
+        let at = known.binary_search_by_key(&base, |it| it.base).ok()?;
+        Some(&known[at])
+    }
+
     fn newest_in_checkpoint(&self) -> Option<&SegmentCheckpoint> {
         self.checkpoint
             .and_then(|checkpoint| checkpoint.segments.last())
@@ -398,14 +395,7 @@ impl Recovery<'_> {
     fn open_active_segment(&mut self, local_start: Option<Offset>) -> Result<Offset, LogError> {
         let local_start = local_start.unwrap_or(Offset::FIRST);
         if self.segments.is_empty() {
-            let file = SegmentFile::create(
-                &self.context.wal,
-                self.folder,
-                self.recovery_point.max(local_start),
-                Arc::clone(self.listener),
-            );
-            let now_ms = self.context.clock.wall_ms();
-            self.segments.push(Segment::empty(file, now_ms));
+            self.add_empty_segment(self.recovery_point.max(local_start));
         }
         let active = self.segments.last().expect("there is at least one");
         active.file().load_index(
@@ -414,6 +404,13 @@ impl Recovery<'_> {
             DEFAULT_INDEX_INTERVAL_BYTES,
         )?;
         Ok(active.end().max(local_start))
+    }
+
+    fn add_empty_segment(&mut self, base: Offset) {
+        let listener = Arc::clone(self.listener);
+        let file = SegmentFile::create(&self.context.wal, self.folder, base, listener);
+        let now_ms = self.context.clock.wall_ms();
+        self.segments.push(Segment::empty(file, now_ms));
     }
 
     /// Whether the checkpoint's producer snapshot lacks batches below the recovery point.
@@ -483,17 +480,5 @@ impl Recovery<'_> {
             files::sync_folder(disk, self.folder)?;
         }
         Ok(kept.to_vec())
-    }
-
-    fn remove_segments(&self, bases: &[Offset]) -> Result<(), LogError> {
-        let disk = &*self.context.disk;
-        for base in bases {
-            remove_segment_files(disk, self.folder, *base)?;
-        }
-        if bases.is_empty() {
-            Ok(())
-        } else {
-            files::sync_folder(disk, self.folder)
-        }
     }
 }

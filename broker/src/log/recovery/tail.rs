@@ -1,17 +1,18 @@
 //! Reading the part of a segment that is not in the checkpoint.
 
+use std::collections::btree_map::Entry;
 use std::ops::Range;
 
 use chronik_base::ids::Offset;
 use chronik_base::record::batch::BatchHeader;
 
-use super::Recovery;
+use super::damage::Failure;
+use super::{AttemptError, Recovery};
+use crate::log::deletion::SetAsideReason;
 use crate::log::error::LogError;
-use crate::log::health::EndState;
-use crate::log::manager::lost_logs::store_unknown_ends;
 use crate::log::segment::scan::ScanError;
 use crate::log::segment::{DEFAULT_INDEX_INTERVAL_BYTES, Segment};
-use crate::log::set_aside::{keep_copy, keep_torn_tail};
+use crate::log::set_aside::keep_copy;
 
 impl Recovery<'_> {
     /// Reads the batches after the known part of a segment, and truncates the file after the last
@@ -20,7 +21,7 @@ impl Recovery<'_> {
         &mut self,
         segment: &mut Segment,
         next: Option<Offset>,
-    ) -> Result<bool, LogError> {
+    ) -> Result<bool, AttemptError> {
         let disk = &*self.context.disk;
         let segment_file = std::sync::Arc::clone(segment.file());
         let path = segment_file.path();
@@ -54,9 +55,10 @@ impl Recovery<'_> {
             .retain(|it| it.bytes.end <= size);
         segment.set_all_flushed();
         if size < length {
-            if !self.found.suspects.contains_key(&segment.base()) {
+            if let Entry::Vacant(suspect) = self.found.suspects.entry(segment.base()) {
                 // The next attempt surveys the segment, and tells damage from a torn write.
-                return Err(segment_file.corrupt(size.into(), "a batch is not valid"));
+                suspect.insert(Failure::BadBatch);
+                return Err(AttemptError::Retry);
             }
             if self.was_complete(segment, known_size) {
                 self.end_with_hole(segment, length, next.unwrap_or(self.recovery_point));
@@ -64,16 +66,15 @@ impl Recovery<'_> {
         }
         let is_torn = segment.size() < length;
         if is_torn {
-            if unreadable_from.is_some() {
+            let reason = if unreadable_from.is_some() {
                 tracing::error!(path = %path.display(), from = size, to = length, "the unreadable end of a segment is truncated; acknowledged records may be lost");
-                // First, because the truncation removes the only sign of the loss.
-                store_unknown_ends(self.context)?;
-                self.found.end_state = EndState::Unknown;
-                keep_copy(self.context, path, size.into()..u64::MAX);
+                SetAsideReason::Unexplained
             } else {
                 tracing::warn!(path = %path.display(), from = size, to = length, "the incomplete end of a segment is truncated");
-                keep_torn_tail(self.context, path, size.into());
-            }
+                self.reason_for_cut()
+            };
+            self.note_set_aside(path.to_owned(), size.into(), reason)?;
+            keep_copy(self.context, path, size.into()..u64::MAX, reason);
             file.set_len(size.into())
                 .map_err(LogError::io("truncating", path))?;
             segment_file.truncate_index(disk, size)?;
@@ -91,13 +92,15 @@ impl Recovery<'_> {
         segment: &mut Segment,
         bytes: Range<u32>,
         next: Option<Offset>,
-    ) -> Result<(), LogError> {
+    ) -> Result<(), AttemptError> {
         let mut scanner = segment.file().scanner(bytes.start, bytes.end)?;
         while let Some(batch) = scanner.next_batch() {
             let batch = match batch {
                 Ok(batch) if self.continues_log(&batch.header, segment, next) => batch,
                 Ok(_) | Err(ScanError::Batch { .. }) => break,
-                Err(error @ ScanError::Io { .. }) => return Err(segment.file().scan_error(error)),
+                Err(error @ ScanError::Io { .. }) => {
+                    return Err(segment.file().scan_error(error).into());
+                }
             };
             let header = &batch.header;
             if self.found.wrong_epochs.contains(&header.base()) {

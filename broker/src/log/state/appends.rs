@@ -235,6 +235,7 @@ impl LogState {
             self.append_state = AppendState::Refused;
         }
         self.segments_version += 1;
+        self.debug_validate();
         Some((new_end, count))
     }
 

@@ -7,10 +7,12 @@
 
 mod appends;
 mod base_producers;
+mod invariants;
 mod maintenance;
 mod purge;
 mod repair;
 mod segments;
+mod start;
 mod takeover;
 
 use std::collections::VecDeque;
@@ -40,6 +42,8 @@ pub(crate) enum AppendState {
 
 /// The part of a log's state that changes with appends.
 pub(crate) struct LogState {
+    /// `topic-partition`, for messages.
+    name: Box<str>,
     /// At least one. The last one is active: it is appended to.
     segments: Vec<Segment>,
     log_start: Offset,
@@ -106,6 +110,7 @@ impl LogState {
         );
         let has_aborted = |segment: &Segment| segment.aborted().checkpoint().entries > 0;
         Self {
+            name: Box::default(),
             may_have_aborted: recovered.segments.iter().any(has_aborted),
             segments: recovered.segments,
             log_start: recovered.log_start,
@@ -133,6 +138,16 @@ impl LogState {
             orphans: Vec::new(),
             observer: None,
         }
+    }
+
+    /// Makes it the state of the log with this name.
+    pub(crate) fn named(self, name: &str) -> Self {
+        let state = Self {
+            name: name.into(),
+            ..self
+        };
+        state.debug_validate();
+        state
     }
 
     pub(crate) fn offsets(&self) -> LogOffsets {
@@ -184,13 +199,6 @@ impl LogState {
     pub(crate) fn set_remote(&mut self, remote: Option<RemoteBounds>) {
         self.remote = remote;
         self.follow_remote_log_start();
-    }
-
-    /// Moves the log start to the one in the metadata, as far as this replica has come.
-    fn follow_remote_log_start(&mut self) {
-        if let Some(remote) = self.remote {
-            self.advance_log_start(remote.log_start.min(self.high_watermark));
-        }
     }
 
     pub(crate) fn log_end(&self) -> Offset {
@@ -305,36 +313,6 @@ impl LogState {
             self.high_watermark = to;
             self.producers.forget_ended_transactions(to);
             self.follow_remote_log_start();
-        }
-    }
-
-    /// Moves the log start forward. `to` must not be above the high watermark.
-    pub(crate) fn advance_log_start(&mut self, to: Offset) {
-        if to > self.log_start {
-            assert!(
-                to <= self.high_watermark,
-                "only committed records are deleted"
-            );
-            self.log_start = to;
-            self.local_start = self.local_start.max(to);
-            self.epoch_before_start = self.epochs.epoch_at(Offset::new(to.get() - 1));
-            self.epochs.truncate_from_start(to);
-            // A snapshot from before the first segment cannot be used, so a new one is needed.
-            self.producers_version += 1;
-        }
-    }
-
-    /// Moves the local start forward, to the base of a segment. The records below are uploaded.
-    pub(crate) fn advance_local_start(&mut self, to: Offset) {
-        if to > self.local_start {
-            assert!(
-                to <= self.high_watermark,
-                "only committed records are uploaded"
-            );
-            self.local_start = to;
-            // As for the log start.
-            self.producers_version += 1;
-            self.segments_version += 1;
         }
     }
 

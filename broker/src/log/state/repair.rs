@@ -43,6 +43,7 @@ impl LogState {
         self.producers_version += 1;
         self.segments_version += 1;
         self.unreplayed_from = None;
+        self.debug_validate();
     }
 
     /// Makes the producer state count as changed, so that it gets a new snapshot.
@@ -65,5 +66,6 @@ impl LogState {
         if let Some(segment) = self.segment_at_mut(base) {
             segment.include_timestamp(header.max_timestamp);
         }
+        self.debug_validate();
     }
 }

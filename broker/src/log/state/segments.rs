@@ -94,6 +94,7 @@ impl LogState {
     pub(crate) fn remove_oldest_segments(&mut self, count: usize) {
         assert!(count < self.segments.len(), "the active segment stays");
         self.segments.drain(..count);
+        self.debug_validate();
     }
 
     /// Replaces neighbouring segments with a compacted one.
@@ -105,6 +106,7 @@ impl LogState {
             .splice(first..first + replaced.len(), [compacted]);
         self.compactions += 1;
         self.segments_version += 1;
+        self.debug_validate();
     }
 
     /// Truncates the log to `to`, or to the end of the remaining segments if they end before. Their
@@ -133,6 +135,7 @@ impl LogState {
         self.purge.truncate(to);
         self.truncate_base_producers();
         self.segments_version += 1;
+        self.debug_validate();
     }
 
     /// Replaces everything with an empty log whose local start is the base of `file`. The epochs and
@@ -166,5 +169,6 @@ impl LogState {
         if self.append_state == AppendState::Refused {
             self.append_state = AppendState::Open;
         }
+        self.debug_validate();
     }
 }

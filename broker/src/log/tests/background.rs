@@ -119,10 +119,11 @@ fn a_checkpoint_that_failed_on_a_full_disk_is_written_before_files_change() {
     }
     node.manager.checkpoint(false).expect("checkpointed");
     node.disk.set_capacity(Some(node.disk.used()));
-    log.truncate_to(offset(12))
+    log.truncate_to(offset(12), TruncationReason::Recopy)
         .expect_err("the checkpoint cannot be written");
     node.disk.set_capacity(None);
-    log.truncate_to(offset(12)).expect("cut");
+    log.truncate_to(offset(12), TruncationReason::Recopy)
+        .expect("cut");
     for seed in 0..20 {
         let node = Node::start(node.disk.crash(seed));
         assert_eq!(
@@ -211,18 +212,26 @@ fn during_a_slow_compaction(work: impl FnOnce(&Node, &Log)) {
 
 #[test]
 fn a_deletion_does_not_wait_for_a_slow_compaction() {
-    during_a_slow_compaction(|node, _| node.manager.delete(&id(1, 0)).expect("deleted"));
+    during_a_slow_compaction(|node, _| {
+        node.manager
+            .delete(&id(1, 0), RemovalReason::TopicDeleted)
+            .expect("deleted")
+    });
 }
 
 #[test]
 fn a_truncation_does_not_wait_for_a_slow_compaction() {
-    during_a_slow_compaction(|_, log| log.truncate_to(offset(59)).expect("cut"));
     during_a_slow_compaction(|_, log| {
-        log.truncate_fully_and_start_at(LocalStart::at(offset(100)))
+        log.truncate_to(offset(59), TruncationReason::Recopy)
+            .expect("cut")
+    });
+    during_a_slow_compaction(|_, log| {
+        log.truncate_fully_and_start_at(LocalStart::at(offset(100)), TruncationReason::Recopy)
             .expect("begun again");
     });
     during_a_slow_compaction(|node, log| {
-        log.truncate_to(offset(60)).expect("nothing to cut");
+        log.truncate_to(offset(60), TruncationReason::Recopy)
+            .expect("nothing to cut");
         assert!(log.is_in_maintenance(), "the compaction continues");
         node.manager.stop_background();
     });
@@ -234,7 +243,9 @@ fn a_checkpoint_taken_before_a_deletion_says_nothing_of_the_log() {
     let log = node.log(small_segments());
     append_flushed(&node, &log, idempotent_batch(0));
     let capture = log.capture_checkpoint(None).expect("new");
-    node.manager.delete(&id(1, 0)).expect("deleted");
+    node.manager
+        .delete(&id(1, 0), RemovalReason::TopicDeleted)
+        .expect("deleted");
     assert!(
         log.store_capture(capture, false)
             .expect("the directory is not looked for")
@@ -400,7 +411,10 @@ fn a_crash_before_or_after_any_operation_of_a_deletion_leaves_the_log_whole_or_g
         let expected = values(&log);
         drop(log);
         node.disk.crash_at(point);
-        let deleted = node.manager.delete(&id(1, 0)).is_ok();
+        let deleted = node
+            .manager
+            .delete(&id(1, 0), RemovalReason::TopicDeleted)
+            .is_ok();
         node.clock.advance(10);
         let removed = deleted && node.manager.maintain().is_ok();
         for seed in 0..4 {

@@ -109,7 +109,9 @@ fn topics_that_differ_in_case_never_share_a_folder() {
     append_flushed(&node, &log, batch(&["kept"]));
     assert_eq!(values(&log), ["kept"]);
     create(&node, "other", id(3, 0)).expect("its name is free");
-    node.manager.delete(&id(1, 0)).expect("deleted");
+    node.manager
+        .delete(&id(1, 0), RemovalReason::TopicDeleted)
+        .expect("deleted");
     assert!(
         is_refused(&node, "Topic"),
         "the old directory is still there"
@@ -121,7 +123,9 @@ fn topics_that_differ_in_case_never_share_a_folder() {
 fn a_deleted_log_does_not_come_back() {
     let node = Node::start(SimDisk::new());
     append_flushed(&node, &node.log(small_segments()), batch(&["old"]));
-    node.manager.delete(&id(1, 0)).expect("deleted");
+    node.manager
+        .delete(&id(1, 0), RemovalReason::TopicDeleted)
+        .expect("deleted");
     node.clock.advance(10);
     node.manager.maintain().expect("maintained");
     assert!(
@@ -167,7 +171,8 @@ fn truncation_is_durable_before_anything_builds_on_it() {
         append_flushed(&node, &log, batch(&[&format!("old {number}")]));
     }
     node.manager.checkpoint(false).expect("checkpointed");
-    log.truncate_to(offset(12)).expect("cut");
+    log.truncate_to(offset(12), TruncationReason::Recopy)
+        .expect("cut");
     assert_eq!(log.offsets().log_end, offset(12));
     append(&log, batch(&["new"]), 1).expect("appended");
     node.wal.sync_all().expect("synced");

@@ -165,7 +165,8 @@ fn a_segment_that_has_changed_before_a_replay_is_missed_after_a_crash() {
         node.manager.checkpoint(false).expect("checkpointed");
         log.state().mark_unreplayed(Offset::FIRST);
         let changed = if is_truncated {
-            log.truncate_to(offset(190)).expect("truncated");
+            log.truncate_to(offset(190), TruncationReason::Recopy)
+                .expect("truncated");
             let last = log.state().active().base();
             fill(&node, &log);
             last

@@ -204,7 +204,8 @@ fn a_producers_newest_batch_stays_until_a_newer_one_is_committed() {
     node.maintain();
     assert!(read_all(&log).len() < 6, "it was compacted");
     // A new leader does not have the second batch.
-    log.truncate_to(committed).expect("cut");
+    log.truncate_to(committed, TruncationReason::Recopy)
+        .expect("cut");
     assert!(
         append(&log, idempotent_batch(0), 0)
             .expect("known")

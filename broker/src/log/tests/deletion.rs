@@ -15,7 +15,9 @@ fn a_log_deleted_during_a_checkpoint_is_left_out_of_it() {
     let capture = log
         .capture_checkpoint(None)
         .expect("something to write down");
-    node.manager.delete(&id(1, 0)).expect("deleted");
+    node.manager
+        .delete(&id(1, 0), RemovalReason::TopicDeleted)
+        .expect("deleted");
     let next = node
         .manager
         .open_or_create("topic", id(2, 0), Arc::new(small_segments()))
@@ -33,7 +35,8 @@ fn a_log_deleted_during_a_checkpoint_is_left_out_of_it() {
         before,
         "nor into another log's directory"
     );
-    log.truncate_to(offset(0)).expect("nothing to cut");
+    log.truncate_to(offset(0), TruncationReason::Recopy)
+        .expect("nothing to cut");
     assert_eq!(values(&next), ["new"]);
 }
 
@@ -64,7 +67,9 @@ fn logs_are_deleted_while_they_are_written_and_maintained() {
                     let (written, reached) = mpsc::channel();
                     let writer = scope.spawn(move || write_until_closed(node, &log, &written));
                     reached.recv().expect("the writer writes");
-                    node.manager.delete(&id).expect("deleted");
+                    node.manager
+                        .delete(&id, RemovalReason::TopicDeleted)
+                        .expect("deleted");
                     writer.join().expect("refused in the end");
                 }
             });
@@ -98,7 +103,9 @@ fn the_bytes_of_a_deleted_log_are_known_until_its_files_are_gone() {
     let size = log.size_bytes();
     assert_ne!(size, 0);
     assert_eq!(node.manager.deleted_log_bytes(), 0);
-    node.manager.delete(&id(1, 0)).expect("deleted");
+    node.manager
+        .delete(&id(1, 0), RemovalReason::TopicDeleted)
+        .expect("deleted");
     for expected in [size, 0] {
         node.clock.advance(40_000);
         node.maintain();
@@ -110,7 +117,9 @@ fn the_bytes_of_a_deleted_log_are_known_until_its_files_are_gone() {
 fn the_folder_of_a_topic_is_deleted_with_its_last_partition() {
     let node = Node::start(SimDisk::new());
     let has_folder_after_deletion = |id| {
-        node.manager.delete(&id).expect("deleted");
+        node.manager
+            .delete(&id, RemovalReason::TopicDeleted)
+            .expect("deleted");
         node.clock.advance(10);
         node.manager.maintain().expect("maintained");
         node.disk
@@ -123,7 +132,9 @@ fn the_folder_of_a_topic_is_deleted_with_its_last_partition() {
     assert!(!has_folder_after_deletion(id(1, 1)));
 
     create(&node, id(2, 0));
-    node.manager.delete(&id(2, 0)).expect("deleted");
+    node.manager
+        .delete(&id(2, 0), RemovalReason::TopicDeleted)
+        .expect("deleted");
     create(&node, id(3, 0));
     node.clock.advance(10);
     node.manager.maintain().expect("maintained");
@@ -138,7 +149,9 @@ fn deletions_wait_for_a_free_file_descriptor() {
     let node = Node::start(SimDisk::new());
     for partition in 0..3 {
         create(&node, id(1, partition));
-        node.manager.delete(&id(1, partition)).expect("deleted");
+        node.manager
+            .delete(&id(1, partition), RemovalReason::TopicDeleted)
+            .expect("deleted");
     }
     node.clock.advance(10);
     // Each deletion lists its directory twice.
@@ -192,7 +205,9 @@ fn on_a_full_disk_a_deleted_log_frees_its_space_at_once_for_the_others() {
     node.manager.maintain().expect("a full disk is not the end");
     assert!(node.wal.is_full());
 
-    node.manager.delete(&id(1, 0)).expect("deleted");
+    node.manager
+        .delete(&id(1, 0), RemovalReason::TopicDeleted)
+        .expect("deleted");
     node.manager.maintain().expect("maintained");
     assert!(
         !node.wal.is_full(),

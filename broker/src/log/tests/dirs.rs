@@ -186,7 +186,9 @@ fn a_move_keeps_the_log_start_of_a_tiered_log_whose_segments_go_meanwhile() {
         (offset(0), offset(28))
     );
     assert_eq!(moved.epoch_at(offset(0)), Some(LeaderEpoch::new(0)));
-    moved.truncate_to(offset(28)).expect("truncated");
+    moved
+        .truncate_to(offset(28), TruncationReason::Recopy)
+        .expect("truncated");
     assert_eq!(moved.producers()[0].last_sequence, 27);
 }
 
@@ -214,7 +216,8 @@ fn a_node_with_one_directory_writes_no_assignments() {
     let disks = new_disks(1);
     let dirs = start(&disks);
     create_twelve(&dirs, 1);
-    dirs.delete(&id(1, 0)).expect("deleted");
+    dirs.delete(&id(1, 0), RemovalReason::TopicDeleted)
+        .expect("deleted");
     dirs.save().expect("nothing to save");
     assert!(
         !disks[0]
@@ -303,7 +306,8 @@ fn a_replica_is_deleted_while_the_end_of_its_move_waits_for_the_target() {
         let blocked = disks[1].block(Operation::SyncDir, "future");
         threads.spawn(|| dirs.finish_move(copy).expect("ended"));
         blocked.wait_until_reached();
-        dirs.delete(&id(1, 0)).expect("deleted");
+        dirs.delete(&id(1, 0), RemovalReason::TopicDeleted)
+            .expect("deleted");
     });
     dirs.remove_leftovers().expect("removed");
     assert_eq!(logs_in_each(&dirs), [0, 0]);
@@ -340,7 +344,7 @@ fn a_deletion_does_not_wait_for_a_directory_that_has_stalled_and_is_made_up_for(
         dirs.dirs()[1].status(),
     );
     std::thread::scope(|scope| {
-        let deletion = scope.spawn(|| dirs.delete(&id(1, 0)));
+        let deletion = scope.spawn(|| dirs.delete(&id(1, 0), RemovalReason::TopicDeleted));
         blocked.wait_until_reached();
         status.set(DirState::Stalled);
         deletion.join().expect("no panic").expect("postponed");
@@ -420,7 +424,8 @@ fn a_copy_follows_truncation_and_retention_and_a_move_resumes_after_a_restart() 
         .expect("begun")
         .expect("still wanted");
     catch_up(&dirs, &mut copy).expect("copied");
-    log.truncate_to(offset(60)).expect("truncated");
+    log.truncate_to(offset(60), TruncationReason::Recopy)
+        .expect("truncated");
     for _ in 0..60 {
         append(&log, batch(&["other"]), 1).expect("appended");
     }

@@ -155,7 +155,8 @@ fn a_follower_knows_the_producers_of_its_batches() {
         .expect("it continues");
     }
     flush(&node);
-    log.truncate_to(offset(6)).expect("cut");
+    log.truncate_to(offset(6), TruncationReason::Recopy)
+        .expect("cut");
     log.begin_epoch(LeaderEpoch::new(1));
     assert!(
         append(&log, idempotent_batch(5), 1)
@@ -194,7 +195,8 @@ fn rule_2_a_follower_forgets_epochs_that_have_no_records() {
     let log = node.log(small_segments());
     append_flushed(&node, &log, batch(&["a"]));
     log.begin_epoch(LeaderEpoch::new(5));
-    log.truncate_to(offset(1)).expect("nothing to cut");
+    log.truncate_to(offset(1), TruncationReason::Recopy)
+        .expect("nothing to cut");
     follow(&log, 1, stored(&batch(&["b"]), 1, 3)).expect("epoch 5 never was");
     assert_eq!(epochs(&log), [(0, 0), (3, 1)]);
 }
@@ -206,7 +208,8 @@ fn rule_2_an_epoch_without_records_does_not_come_back_after_a_crash() {
     append_flushed(&node, &log, batch(&["a"]));
     log.begin_epoch(LeaderEpoch::new(5));
     node.manager.checkpoint(false).expect("checkpointed");
-    log.truncate_to(offset(1)).expect("nothing to cut");
+    log.truncate_to(offset(1), TruncationReason::Recopy)
+        .expect("nothing to cut");
     follow(&log, 1, stored(&batch(&["b"]), 1, 3)).expect("epoch 5 never was");
     flush(&node);
     let node = node.crash(1);
@@ -249,7 +252,7 @@ fn a_truncation_reads_no_more_than_the_producer_state_needs() {
             );
         }
         damage(&node, 0xff);
-        log.truncate_to(offset(51))
+        log.truncate_to(offset(51), TruncationReason::Recopy)
             .expect("batches long before the truncation are not read");
         assert_eq!(log.offsets().log_end, offset(51));
         assert_eq!(
@@ -274,11 +277,12 @@ fn a_truncation_that_finds_damage_leaves_the_log_as_it_was() {
         append_flushed(&node, &log, idempotent_batch(sequence));
     }
     let (expected, before) = (read_all(&log), damage(&node, 0xff));
-    log.truncate_to(offset(48))
+    log.truncate_to(offset(48), TruncationReason::Recopy)
         .expect_err("the producer state cannot be read");
     damage(&node, before);
     assert_eq!(read_all(&log), expected);
-    log.truncate_to(offset(48)).expect("cut");
+    log.truncate_to(offset(48), TruncationReason::Recopy)
+        .expect("cut");
     assert!(
         append(&log, idempotent_batch(47), 0)
             .expect("known")
@@ -304,7 +308,10 @@ fn a_crash_during_a_truncation_leaves_no_producer_state_of_truncated_records() {
         }
         node.manager.checkpoint(false).expect("checkpointed");
         node.disk.crash_at(point);
-        if log.truncate_to(offset(47)).is_ok() {
+        if log
+            .truncate_to(offset(47), TruncationReason::Recopy)
+            .is_ok()
+        {
             break;
         }
         drop(log);
@@ -339,8 +346,10 @@ fn a_crash_during_a_truncation_leaves_no_producer_state_of_truncated_records() {
 #[test]
 fn a_truncation_that_fails_half_way_ends_the_node() {
     type Cut = fn(&Log) -> Result<(), LogError>;
-    let truncate = |log: &Log| log.truncate_to(offset(12));
-    let restart = |log: &Log| log.truncate_fully_and_start_at(LocalStart::at(offset(100)));
+    let truncate = |log: &Log| log.truncate_to(offset(12), TruncationReason::Recopy);
+    let restart = |log: &Log| {
+        log.truncate_fully_and_start_at(LocalStart::at(offset(100)), TruncationReason::Recopy)
+    };
     let cuts: [(Cut, i64); 2] = [(truncate, 12), (restart, 100)];
     for (cut, end) in cuts {
         for (operation, path) in [
@@ -374,11 +383,11 @@ fn a_restart_of_an_empty_log_that_fails_may_be_tried_again() {
     flush(&node);
     node.disk.fail(Operation::SyncDir, "topic/0", 1, ENOSPC);
     assert!(
-        log.truncate_fully_and_start_at(LocalStart::at(offset(100)))
+        log.truncate_fully_and_start_at(LocalStart::at(offset(100)), TruncationReason::Recopy)
             .expect_err("no room")
             .is_retriable()
     );
-    log.truncate_fully_and_start_at(LocalStart::at(offset(100)))
+    log.truncate_fully_and_start_at(LocalStart::at(offset(100)), TruncationReason::Recopy)
         .expect("begun");
     assert_eq!(log.offsets().log_end, offset(100));
 }
@@ -390,7 +399,8 @@ fn a_truncation_within_a_gap_is_filled_up() {
     follow(&log, 0, stored(&batch(&["a"]), 0, 1)).expect("it continues");
     follow(&log, 1, stored(&batch(&["b"]), 9, 1)).expect("there was compacted");
     flush(&node);
-    log.truncate_to(offset(5)).expect("cut");
+    log.truncate_to(offset(5), TruncationReason::Recopy)
+        .expect("cut");
     assert_eq!(log.offsets().log_end, offset(1));
     log.fill_to(offset(5), LeaderEpoch::new(2)).expect("filled");
     follow(&log, 5, stored(&batch(&["c"]), 5, 2)).expect("it continues");
@@ -409,7 +419,8 @@ fn records_after_a_truncation_to_a_log_start_within_a_batch_survive_a_crash() {
     let log = node.log(small_segments());
     append_flushed(&node, &log, batch(&["a", "b", "c"]));
     log.delete_records(offset(2)).expect("deleted");
-    log.truncate_to(offset(2)).expect("truncated");
+    log.truncate_to(offset(2), TruncationReason::Recopy)
+        .expect("truncated");
     assert_eq!(log.offsets().log_end, offset(2));
     append_flushed(&node, &log, batch(&["d"]));
     drop(log);
@@ -434,7 +445,8 @@ fn a_truncation_writes_a_metadata_file_that_was_refused() {
         append(&log, batch(&[value]), 0).expect("appended");
         flush(&node);
     }
-    log.truncate_to(offset(1)).expect("truncated");
+    log.truncate_to(offset(1), TruncationReason::Recopy)
+        .expect("truncated");
     assert_eq!(log.offsets().flushed_end, offset(1));
     drop(log);
     let node = node.crash(1);
@@ -481,8 +493,11 @@ fn rule_4_a_log_that_begins_again_elsewhere_stays_there_after_a_crash() {
             }
             node.manager.checkpoint(false).expect("checkpointed");
             log.delete_records(offset(kept.min(5))).expect("deleted");
-            log.truncate_fully_and_start_at(LocalStart::at(offset(start)))
-                .expect("begun again");
+            log.truncate_fully_and_start_at(
+                LocalStart::at(offset(start)),
+                TruncationReason::Recopy,
+            )
+            .expect("begun again");
             let offsets = log.offsets();
             assert_eq!(
                 [offsets.log_start, offsets.high_watermark, offsets.log_end],
@@ -516,8 +531,8 @@ fn a_log_start_follows_the_leaders_as_far_as_is_committed() {
     follow(&log, 0, stored(&batch(&["a", "b", "c"]), 0, 0)).expect("it continues");
     flush(&node);
     log.advance_high_watermark(offset(2));
-    log.advance_log_start(offset(3));
+    log.advance_log_start(offset(3), StartReason::Leader);
     assert_eq!(log.offsets().log_start, offset(2));
-    log.advance_log_start(offset(1));
+    log.advance_log_start(offset(1), StartReason::Leader);
     assert_eq!(log.offsets().log_start, offset(2), "it never goes back");
 }

@@ -260,7 +260,9 @@ fn a_restart_keeps_the_log_start_even_if_the_checkpoint_or_the_file_is_lost() {
 fn local_retention_writes_nothing_for_a_log_that_was_deleted_meanwhile() {
     let (node, log) = filled(tiered());
     upload_to(&log, 25);
-    node.manager.delete(&log.id()).expect("deleted");
+    node.manager
+        .delete(&log.id(), RemovalReason::TopicDeleted)
+        .expect("deleted");
     let has_old_segments = log.apply_local_retention(START_MS);
     assert!(!has_old_segments.expect("there is nothing to do"));
     assert!(!node.disk.exists(folder()).expect("readable"));
@@ -330,7 +332,7 @@ fn a_truncation_to_the_local_start_keeps_what_is_below_at_any_point_of_a_crash()
         commit(&node, &log);
         node.manager.checkpoint(true).expect("checkpointed");
         node.disk.crash_at(point);
-        let is_done = log.truncate_to(offset(3)).is_ok();
+        let is_done = log.truncate_to(offset(3), TruncationReason::Recopy).is_ok();
         if is_done {
             node.disk.cancel_crash();
             assert_eq!((starts(&log), log.offsets().log_end), ((0, 21), offset(21)));
@@ -403,8 +405,11 @@ fn rule_19_a_follower_that_begins_within_a_segment_knows_producers_and_open_tran
     commit(&leader_node, &leader);
     let node = Node::start(SimDisk::new());
     let log = open(&node, tiered());
-    log.truncate_fully_and_start_at(local_start_from(&leader, offset(31)))
-        .expect("started");
+    log.truncate_fully_and_start_at(
+        local_start_from(&leader, offset(31)),
+        TruncationReason::Recopy,
+    )
+    .expect("started");
     let nodes: Vec<_> = after_crashes(&node)
         .chain([without_checkpoint(&node)])
         .collect();
@@ -434,7 +439,9 @@ fn rule_19_a_crash_while_a_follower_drops_its_log_leaves_the_old_one_or_the_new_
         }
         node.disk.crash_at(point);
         let start = local_start_from(&leader, offset(25));
-        let is_done = log.truncate_fully_and_start_at(start).is_ok();
+        let is_done = log
+            .truncate_fully_and_start_at(start, TruncationReason::Recopy)
+            .is_ok();
         drop(log);
         for node in after_crashes(&node) {
             let log = open(&node, tiered());
@@ -460,7 +467,8 @@ fn rule_19_a_crash_while_a_follower_drops_its_log_leaves_the_old_one_or_the_new_
 fn local_retention_reads_no_segment_for_the_producers_at_its_base() {
     let (node, log) = filled(tiered());
     // What is captured at the later bases must not outlive their records.
-    log.truncate_to(offset(8)).expect("truncated");
+    log.truncate_to(offset(8), TruncationReason::Recopy)
+        .expect("truncated");
     for _ in 8..30 {
         append(&log, batch(&[""]), 3).expect("appended");
     }

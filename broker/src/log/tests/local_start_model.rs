@@ -85,7 +85,7 @@ proptest! {
                 Step::Crash(seed) => node = node.crash(seed),
                 Step::Replace => {
                     let start = local_start_from(&whole, offset(remote_end));
-                    open(&node, tiered()).truncate_fully_and_start_at(start).expect("started");
+                    open(&node, tiered()).truncate_fully_and_start_at(start, TruncationReason::Recopy).expect("started");
                 }
             }
             commit(&whole_node, &whole);

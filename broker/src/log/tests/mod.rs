@@ -11,6 +11,7 @@ mod deletion;
 mod dirs;
 mod follower;
 mod full_disk;
+mod leftovers;
 mod local_start;
 mod local_start_model;
 mod mirror;
@@ -52,7 +53,8 @@ use super::compaction::compact_log;
 use super::{
     AppendError, AppendOrigin, CleanupPolicy, FetchIsolation, LocalStart, Log, LogAppendInfo,
     LogAppendRequest, LogConfig, LogError, LogManager, LogManagerOptions, LogReadRequest,
-    Offloadable, ReadBatches, ReadError, RemoteBounds, RemotePolicy, TieringConfig, Verification,
+    Offloadable, ReadBatches, ReadError, RemoteBounds, RemotePolicy, RemovalReason, StartReason,
+    TieringConfig, TruncationReason, Verification,
 };
 use crate::wal::{Admission, Durability, GroupCommitWal, WalError, WalOptions};
 

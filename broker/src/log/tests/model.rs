@@ -117,7 +117,8 @@ impl Model {
                     .filter(|end| *end <= target)
                     .max()
                     .unwrap_or(0);
-                log.truncate_to(offset(to as i64)).expect("cut");
+                log.truncate_to(offset(to as i64), TruncationReason::Recopy)
+                    .expect("cut");
                 if to < self.records.len() {
                     // After a truncation everything is durable. Without a record to remove, nothing
                     // is changed.

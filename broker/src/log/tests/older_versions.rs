@@ -94,7 +94,8 @@ fn with_end_in_a_gap() -> (Node, Arc<Log>) {
     let log = node.log(config());
     write_segment(&node, &log, "adbbb");
     compact(&log, None).expect("compacted");
-    log.truncate_to(offset(4)).expect("truncated");
+    log.truncate_to(offset(4), TruncationReason::Recopy)
+        .expect("truncated");
     assert_eq!(log.offsets().log_end, offset(4));
     assert_eq!((values(&log).len(), log.is_damaged()), (2, false));
     write_segment(&node, &log, "");

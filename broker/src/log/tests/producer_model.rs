@@ -119,14 +119,15 @@ impl Model {
             // A truncation below the last snapshot forgets producers whose batches are deleted.
             Step::Truncate(count) if self.committed == 0 => {
                 let to = self.batches.len().saturating_sub(count);
-                log.truncate_to(offset(to as i64)).expect("truncated");
+                log.truncate_to(offset(to as i64), TruncationReason::Recopy)
+                    .expect("truncated");
             }
             Step::Truncate(_) => {}
             Step::DeleteRecords => {
                 node.wal.sync_all().expect("synced");
                 self.committed = self.committed.max(self.batches.len() / 2);
                 log.advance_high_watermark(offset(self.committed as i64));
-                log.advance_log_start(offset(self.committed as i64));
+                log.advance_log_start(offset(self.committed as i64), StartReason::Leader);
                 node.maintain();
             }
             Step::Crash(seed) => return node.crash(seed),

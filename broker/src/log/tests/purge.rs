@@ -82,7 +82,9 @@ fn resume(leader: &Log, follower: &Log) -> bool {
         keeps_log
     });
     if !keeps_log {
-        follower.truncate_to(Offset::FIRST).expect("truncated");
+        follower
+            .truncate_to(Offset::FIRST, TruncationReason::Recopy)
+            .expect("truncated");
     }
     keeps_log
 }

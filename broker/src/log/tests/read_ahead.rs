@@ -190,7 +190,7 @@ async fn a_failed_load_or_a_truncation_fails_no_read() {
         node.manager.context().read_ahead.used_bytes() > 0,
         "it began again"
     );
-    log.truncate_to(offset(9 * BATCHES_PER_STEP))
+    log.truncate_to(offset(9 * BATCHES_PER_STEP), TruncationReason::Recopy)
         .expect("truncated");
     settle().await;
     fetch(&log, 8 * BATCHES_PER_STEP);

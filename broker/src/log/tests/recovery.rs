@@ -401,7 +401,7 @@ fn a_truncation_into_a_hole_keeps_the_offsets_before() {
     let mut node = Node::try_start(disk, true).expect("starts");
     for (to, expected) in [(3, vec![(1, 3)]), (2, vec![(1, 2)]), (1, vec![])] {
         node.log(small_segments())
-            .truncate_to(offset(to))
+            .truncate_to(offset(to), TruncationReason::Recopy)
             .expect("truncated");
         for _ in 0..2 {
             let log = node.log(small_segments());
@@ -428,7 +428,8 @@ fn a_segment_that_was_deleted_under_a_running_node_can_be_truncated() {
     log.suspect_offsets(&(offset(0)..offset(1)));
     log.survey_suspects().expect("surveyed");
     assert_eq!(holes(&log), [(0, 2)]);
-    log.truncate_to(offset(1)).expect("truncated");
+    log.truncate_to(offset(1), TruncationReason::Recopy)
+        .expect("truncated");
     assert_eq!(
         (holes(&log), log.offsets().log_end),
         (vec![(0, 1)], offset(1))
@@ -602,7 +603,8 @@ fn a_producer_can_send_a_lost_batch_again_once_it_is_truncated() {
     let log = Node::try_start(disk, true)
         .expect("starts")
         .log(small_segments());
-    log.truncate_to(offset(2)).expect("truncated");
+    log.truncate_to(offset(2), TruncationReason::Recopy)
+        .expect("truncated");
     assert!(
         append(&log, idempotent_batch(1), 0)
             .expect("known")
@@ -690,7 +692,8 @@ fn records_after_a_truncation_at_a_segment_start_survive_a_crash() {
         "a new one was begun, and the checkpoint knows of it"
     );
     append_flushed(&node, &log, batch(&["cut"]));
-    log.truncate_to(offset(1)).expect("cut");
+    log.truncate_to(offset(1), TruncationReason::Recopy)
+        .expect("cut");
     let mut expected = vec!["a".to_owned()];
     for number in 0..40 {
         append_flushed(&node, &log, batch(&[&number.to_string()]));

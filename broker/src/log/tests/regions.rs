@@ -134,7 +134,8 @@ fn a_region_fails_after_a_truncation_even_if_the_file_has_grown_again() {
     let log = long_log(&node);
     let read = log.read(request(0, 200, 1 << 20, 1000)).expect("read");
     let region = read.region.expect("a region");
-    log.truncate_to(offset(100)).expect("truncated");
+    log.truncate_to(offset(100), TruncationReason::Recopy)
+        .expect("truncated");
     for _ in 0..100 {
         append_flushed(&node, &log, batch(&[&"w".repeat(100)]));
     }
@@ -150,7 +151,8 @@ fn a_read_after_a_truncation_does_not_trust_the_end_of_an_earlier_region() {
     let log = long_log(&node);
     let earlier = log.read(request(0, 150, 1 << 20, 1000)).expect("read");
     assert!(earlier.region.is_some());
-    log.truncate_to(offset(100)).expect("truncated");
+    log.truncate_to(offset(100), TruncationReason::Recopy)
+        .expect("truncated");
     for _ in 0..300 {
         append_flushed(&node, &log, batch(&["short"]));
     }

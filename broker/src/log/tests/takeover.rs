@@ -166,7 +166,8 @@ fn mirror_rule_19_a_truncated_reset_is_undone() {
     commit(&node, &log);
     take_over(&log, 0, AMBIGUOUS);
     assert_eq!(producers(&log), []);
-    log.truncate_to(offset(1)).expect("truncated");
+    log.truncate_to(offset(1), TruncationReason::Recopy)
+        .expect("truncated");
     assert_eq!(producers(&log), [(1, false)]);
 }
 

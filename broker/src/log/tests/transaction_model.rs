@@ -199,10 +199,13 @@ impl Model {
                 self.high_watermark = before_end(count);
             }
             Step::Truncate(count) => log
-                .truncate_to(offset(before_end(count) as i64))
+                .truncate_to(offset(before_end(count) as i64), TruncationReason::Recopy)
                 .expect("cut"),
             Step::DeleteRecords => {
-                log.advance_log_start(offset(log.offsets().last_stable.get() / 2));
+                log.advance_log_start(
+                    offset(log.offsets().last_stable.get() / 2),
+                    StartReason::Leader,
+                );
             }
             Step::Checkpoint => node.manager.checkpoint(false).expect("checkpointed"),
             Step::Maintain(days) => {
@@ -239,7 +242,7 @@ impl Model {
         let node = Node::start(SimDisk::new());
         let log = open(&node);
         let (mut from, end) = (leader.offsets().log_start, leader.offsets().flushed_end);
-        log.truncate_fully_and_start_at(LocalStart::at(from))
+        log.truncate_fully_and_start_at(LocalStart::at(from), TruncationReason::Recopy)
             .expect("started");
         while let Some(batch) = read(leader, from, end, 1).expect("readable").data.pop() {
             from = log

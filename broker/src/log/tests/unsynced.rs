@@ -47,7 +47,8 @@ fn a_power_loss_after_a_truncation_to_the_local_start_keeps_the_producers() {
         node.manager.checkpoint(true).expect("checkpointed");
         // The idle times in a snapshot that is written now differ in each of its sectors.
         node.clock.advance(60_000);
-        log.truncate_to(offset(PRODUCERS)).expect("truncated");
+        log.truncate_to(offset(PRODUCERS), TruncationReason::Recopy)
+            .expect("truncated");
         commit(&node, &log);
         let snapshot = crate::log::files::snapshot_path(folder(), offset(PRODUCERS));
         let file = node.disk.open(&snapshot, OpenMode::Read).expect("there");

@@ -10,7 +10,7 @@ use parking_lot::MutexGuard;
 use super::Partition;
 use super::high_watermark::DueWaiters;
 use super::state::StreamingSession;
-use crate::log::{AppendError, LeaderEpochCache, LocalStart, LogError};
+use crate::log::{AppendError, LeaderEpochCache, LocalStart, LogError, TruncationReason};
 use crate::stream::follower_session::FollowerSession;
 use crate::stream::replication::{
     AckSink, FollowerState, LeaderOffsets, RejectReason, RemotePrefix, ReplicatedBatch,
@@ -71,10 +71,10 @@ impl Partition {
         let mut session = self.session.lock();
         let known_leader = self.state.lock().known_leader();
         let acks = session.begin_truncation(known_leader, id)?;
-        self.defend_committed_records(resume_point)?;
+        let reason = self.defend_committed_records(resume_point)?;
         if let Some(end) = self.proven_end(resume_point) {
             // The next session resumes there.
-            let truncated = self.log.truncate_to(end);
+            let truncated = self.log.truncate_to(end, TruncationReason::Uncommitted);
             truncated.map_err(|error| FollowerLogError::from(error).reject_reason())?;
             return Err(RejectReason::NotYetKnown);
         }
@@ -94,10 +94,10 @@ impl Partition {
             Some(prefix) => {
                 let start = self.local_start(resume_point, prefix)?;
                 self.log
-                    .truncate_fully_and_start_at(start)
+                    .truncate_fully_and_start_at(start, reason)
                     .map_err(FollowerLogError::from)
             }
-            None => self.truncate(id, resume_point),
+            None => self.truncate(id, resume_point, reason),
         };
         truncated.map_err(FollowerLogError::reject_reason)?;
         let offsets = self.log.offsets();
@@ -175,7 +175,12 @@ impl Partition {
     }
 
     /// Makes the log end at `resume_point.start_at`.
-    fn truncate(&self, id: SessionId, resume_point: &ResumePoint) -> Result<(), FollowerLogError> {
+    fn truncate(
+        &self,
+        id: SessionId,
+        resume_point: &ResumePoint,
+        reason: TruncationReason,
+    ) -> Result<(), FollowerLogError> {
         let before = self.log.offsets();
         let (truncate_to, start_at) = (resume_point.truncate_to, resume_point.start_at);
         if truncate_to < start_at || truncate_to < before.local_start {
@@ -185,11 +190,12 @@ impl Partition {
             let has_producers = !self.log.producers().is_empty();
             if before.log_start != start_at || before.log_end != start_at || has_producers {
                 self.log
-                    .truncate_fully_and_start_at(LocalStart::at(start_at))?;
+                    .truncate_fully_and_start_at(LocalStart::at(start_at), reason)?;
                 return Ok(());
             }
         }
-        self.log.truncate_to(truncate_to.max(before.local_start))?;
+        self.log
+            .truncate_to(truncate_to.max(before.local_start), reason)?;
         let (is_mirror, is_stale) = {
             let state = self.state.lock();
             (state.is_mirror(), state.is_stale(self.node))

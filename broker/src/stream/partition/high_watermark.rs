@@ -4,7 +4,7 @@ use chronik_base::ids::Offset;
 
 use super::Partition;
 use super::state::{ReplicaState, Role, StreamingSession};
-use crate::log::{AppendError, LogListener};
+use crate::log::{AppendError, LogListener, StartReason};
 use crate::stream::PartitionError;
 use crate::stream::replication::RejectReason;
 use crate::stream::waiters::{self, DueAcks, DueReaders};
@@ -63,7 +63,8 @@ impl Partition {
         }
         let session = state.follower_mut()?.streaming.as_mut()?;
         if leader_offsets.log_start > session.acked_log_start {
-            self.log.advance_log_start(leader_offsets.log_start);
+            self.log
+                .advance_log_start(leader_offsets.log_start, StartReason::Leader);
         }
         // Also if this replica's own retention has moved it.
         session.acked_log_start = self.log.offsets().log_start;

@@ -7,7 +7,7 @@ use chronik_base::ids::{LeaderEpoch, Offset};
 
 use super::Partition;
 use super::state::ReplicaState;
-use crate::log::{EndState, LogError};
+use crate::log::{EndState, LogError, TruncationReason};
 use crate::metadata::{Damage, MAX_DAMAGED_RANGES, PartitionRegistration};
 use crate::stream::replication::{RejectReason, ResumePoint};
 use crate::stream::resume_point::lacks_record;
@@ -131,8 +131,12 @@ impl Partition {
         is_changed
     }
 
-    /// Rule 24: refuses a session whose leader lacks records that are committed here.
-    pub(super) fn defend_committed_records(&self, point: &ResumePoint) -> Result<(), RejectReason> {
+    /// Rule 24: refuses a session whose leader lacks records that are committed here. Otherwise returns
+    /// why the log may be truncated to the resume point.
+    pub(super) fn defend_committed_records(
+        &self,
+        point: &ResumePoint,
+    ) -> Result<TruncationReason, RejectReason> {
         let mut state = self.state.lock();
         let offsets = self.log.offsets();
         let lost = offsets.local_start.max(point.start_at)..offsets.high_watermark;
@@ -140,14 +144,19 @@ impl Partition {
         let has_own_epochs = !state.is_mirror() && !state.is_stale(self.node);
         let takeover = state.mirror.as_ref().and_then(|it| it.marks.takeover);
         let first_defended = (state.integrity.unclean_epoch).max(takeover.map(|it| it.epoch));
-        let is_conflict = self.signals.reports_damage() && has_own_epochs && !lost.is_empty() && {
-            let last = Offset::new(lost.end.get() - 1);
-            let epoch = self.log.epoch_at(last);
-            epoch >= first_defended && epoch.is_some_and(|epoch| lacks_record(point, last, epoch))
+        let last = (!lost.is_empty()).then(|| Offset::new(lost.end.get() - 1));
+        let reason = match last.map(|last| (last, self.log.epoch_at(last))) {
+            None => Some(TruncationReason::Uncommitted),
+            Some(_) if !has_own_epochs => Some(TruncationReason::MirrorReset),
+            Some((_, epoch)) if epoch < first_defended => Some(TruncationReason::UncleanElection),
+            Some((last, Some(epoch))) if lacks_record(point, last, epoch) => {
+                (!self.signals.reports_damage()).then_some(TruncationReason::UndefendedRecords)
+            }
+            Some(_) => Some(TruncationReason::Recopy),
         };
-        let is_new = self.set_conflict(&mut state, is_conflict.then(|| lost.clone()));
-        if !is_conflict {
-            return Ok(());
+        let is_new = self.set_conflict(&mut state, reason.is_none().then(|| lost.clone()));
+        if let Some(reason) = reason {
+            return Ok(reason);
         }
         let why = format!(
             "the leader lacks the committed offsets {} to {}",

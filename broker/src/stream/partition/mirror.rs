@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use super::Partition;
 use super::state::{LeaderRole, ReplicaState};
-use crate::log::{AppendError, MirrorAppend};
+use crate::log::{AppendError, MirrorAppend, StartReason};
 use crate::stream::{DataWaiter, PartitionError};
 use crate::wal::Admission;
 
@@ -115,7 +115,7 @@ impl Partition {
             let state = self.state.lock();
             state.mirror_leader_in(epoch)?;
             let before = self.log.offsets().log_start;
-            self.log.advance_log_start(to);
+            self.log.advance_log_start(to, StartReason::MirrorSource);
             before
         };
         self.announce_log_start(before);

@@ -9,7 +9,7 @@ use chronik_base::ids::LeaderEpoch;
 use chronik_base::io::blocking;
 
 use super::Partition;
-use crate::log::LogError;
+use crate::log::{LogError, TruncationReason};
 use crate::metadata::mirror::LogReset;
 use crate::stream::PartitionError;
 
@@ -47,7 +47,7 @@ impl Partition {
         let (before, last_epoch) = self.log.offsets_and_last_epoch();
         match reset.ok_or(PartitionError::NotLeader)? {
             LogReset::TruncateTo(to) if to > before.log_start && to >= before.local_start => {
-                self.log.truncate_to(to)?;
+                self.log.truncate_to(to, TruncationReason::MirrorReset)?;
             }
             LogReset::TruncateTo(start) | LogReset::RestartAt(start) => {
                 self.log.restart_mirror_at(start)?;

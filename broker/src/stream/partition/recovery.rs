@@ -12,10 +12,10 @@ use chronik_base::io::blocking;
 use chronik_base::record::batch::BatchHeader;
 
 use super::Partition;
-use crate::log::producer_state::ProducerStateManager;
 use crate::log::{
     AppendError, LeaderEpochCache, LocalStart, Log, LogError, OpenTransaction, trim_empty_batch,
 };
+use crate::log::{TruncationReason, producer_state::ProducerStateManager};
 use crate::metadata::RemoteLog;
 use crate::stream::PartitionError;
 use crate::wal::Admission;
@@ -115,8 +115,10 @@ impl LogRecovery {
                 remote_end = %remote.end, "the leader's log does not continue the one in the object store, and is replaced with it"
             );
         }
-        self.change_log(|log| Ok(log.truncate_fully_and_start_at(start)?))
-            .await?;
+        self.change_log(|log| {
+            Ok(log.truncate_fully_and_start_at(start, TruncationReason::RemoteLog)?)
+        })
+        .await?;
         self.end = Some(offset);
         Ok(offset)
     }
@@ -173,8 +175,10 @@ impl LogRecovery {
     /// begins after them, so that no offset is used twice.
     pub async fn skip_all(&self) -> Result<(), PartitionError> {
         let start = LocalStart::at(self.remote.next_offset());
-        self.change_log(|log| Ok(log.truncate_fully_and_start_at(start)?))
-            .await
+        self.change_log(|log| {
+            Ok(log.truncate_fully_and_start_at(start, TruncationReason::RemoteLog)?)
+        })
+        .await
     }
 
     /// Ends the transactions that are open at the remote end, as `open` says, and makes the log
@@ -214,8 +218,10 @@ impl LogRecovery {
             return Ok(());
         }
         let start = LocalStart::at(log_start);
-        self.change_log(|log| Ok(log.truncate_fully_and_start_at(start)?))
-            .await
+        self.change_log(|log| {
+            Ok(log.truncate_fully_and_start_at(start, TruncationReason::RemoteLog)?)
+        })
+        .await
     }
 
     /// Changes the log on a thread that may block. The replica keeps its role meanwhile.
@@ -267,7 +273,7 @@ fn append_batches(
         } else if header.base() < end && end == remote.log_start {
             // The log starts within this batch. Its log start follows the metadata later.
             end = header.base();
-            log.truncate_fully_and_start_at(LocalStart::at(end))?;
+            log.truncate_fully_and_start_at(LocalStart::at(end), TruncationReason::RemoteLog)?;
         }
         // The WAL has room again when the last batch is durable.
         let admission = admission.take_if(|_| batches.is_empty());

@@ -1079,7 +1079,10 @@ fn an_eligible_follower_without_records_resumes_before_the_batch_with_its_log_st
     node.wal.sync_all().expect("synced");
     let start = Offset::new(2);
     (follower.log())
-        .truncate_fully_and_start_at(crate::log::LocalStart::at(start))
+        .truncate_fully_and_start_at(
+            crate::log::LocalStart::at(start),
+            crate::log::TruncationReason::Recopy,
+        )
         .expect("no faults");
     lead(&leader, &registration(7, &[0, 1], &[0, 1]));
     resume_with(&leader, &follower).expect("it resumes");

@@ -1,12 +1,12 @@
 //! Applies what differs between two metadata images to the replicas of this node.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_base::ids::{LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 
 use super::{LeadershipEvent, ReplicaManager, ReplicaMap, TopicReplicas};
-use crate::log::{LogConfig, LogError, RemoteBounds};
+use crate::log::{LogConfig, LogError, RemoteBounds, RemovalReason};
 use crate::metadata::{
     ConfigResource, Image, PartitionRegistration, RemoteLog, Topic, TopicChange,
 };
@@ -37,12 +37,9 @@ impl<'a> ImageChanges<'a> {
     /// Applies the first image after a start: every topic is new.
     ///
     /// Logs that were taken from this node while it was down are deleted, as they would have been
-    /// at the time (rule 15). That is certain if the metadata remembers that the topic was deleted,
-    /// or knows which other nodes have the partition. All other unknown logs are set aside, because
-    /// it may be the metadata that is lost.
+    /// at the time (rule 15).
     pub(super) fn apply_first(&mut self) -> Result<(), LogError> {
         let logs = &self.manager.logs;
-        let deleted: HashSet<_> = self.image.deleted_topics().collect();
         for id in logs.replicas() {
             // A directory that has lost its `partition.json` is identified by a guess.
             let names = logs.get(&id).zip(self.image.topic_by_id(id.topic));
@@ -51,23 +48,8 @@ impl<'a> ImageChanges<'a> {
                 logs.set_aside(&id, "it is in the directory of another topic")?;
                 continue;
             }
-            match self.image.partition(&id) {
-                Some(registration) if self.hosts(registration) => {}
-                None if !deleted.contains(&id.topic) => {
-                    let moved = logs.set_aside(&id, "the metadata knows no such partition");
-                    ignore_full_disk(&id, moved)?;
-                }
-                registration => {
-                    let why = if registration.is_some() {
-                        "moved to other nodes"
-                    } else {
-                        "its topic was deleted"
-                    };
-                    let name = logs.get(&id).map(|log| Arc::clone(log.topic()));
-                    let topic = name.unwrap_or_else(|| id.topic.to_string().into());
-                    tracing::info!(%topic, partition = %id.partition, why, "deleting a replica that was removed while this node was down");
-                    ignore_full_disk(&id, logs.delete(&id))?;
-                }
+            if !self.image.partition(&id).is_some_and(|it| self.hosts(it)) {
+                self.remove_log(id)?;
             }
         }
         // Any other replica may as well begin with an empty log.
@@ -446,7 +428,22 @@ impl<'a> ImageChanges<'a> {
     fn delete_log(&mut self, id: TopicPartition) -> Result<(), LogError> {
         self.replicas.suspended.remove(&id);
         self.replicas.ended_epochs.remove(&id);
-        ignore_full_disk(&id, self.manager.logs.delete(&id))
+        self.remove_log(id)
+    }
+
+    /// Deletes a log that this node should not have, if the metadata remembers that the topic was
+    /// deleted, or knows which other nodes have the partition. Any other is set aside, because it may
+    /// be the metadata that is lost.
+    fn remove_log(&self, id: TopicPartition) -> Result<(), LogError> {
+        let logs = &self.manager.logs;
+        let removed = match self.image.partition(&id) {
+            Some(it) if !self.hosts(it) => logs.delete(&id, RemovalReason::Reassigned),
+            None if self.image.was_deleted(id.topic) => {
+                logs.delete(&id, RemovalReason::TopicDeleted)
+            }
+            _ => logs.set_aside(&id, "the metadata knows no such partition"),
+        };
+        ignore_full_disk(&id, removed)
     }
 
     fn configure(&self, topic: &str) {

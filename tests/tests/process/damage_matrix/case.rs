@@ -61,8 +61,18 @@ pub(super) enum Harm {
     CutShort,
     Delete,
     OlderCopy,
+    /// The files of an older copy that are gone since come back, as after `rsync` without `--delete`.
+    Leftovers,
+    /// Each file is as in an older copy, or as it is now.
+    TwoMoments,
     /// The device reports a read error.
     BadBlock,
+}
+
+impl Harm {
+    pub(super) fn needs_older_copy(self) -> bool {
+        matches!(self, Self::OlderCopy | Self::Leftovers | Self::TwoMoments)
+    }
 }
 
 /// What the damaged node is: for the case's topic, or for the metadata.
@@ -116,7 +126,7 @@ pub(super) struct Case {
 
 impl Case {
     pub(super) fn draw(seed: u64, rng: &mut SeededRng) -> Self {
-        use Harm::{CutShort, Delete, FlipBit, OlderCopy, ZeroBlock};
+        use Harm::{CutShort, Delete, FlipBit, Leftovers, OlderCopy, TwoMoments, ZeroBlock};
         use Moment::{Killed, Running, StoppedInTurn, StoppedTogether};
         let target = Target::of_seed(seed);
         let moments = [
@@ -129,8 +139,10 @@ impl Case {
         ];
         let moment = one_of(rng, &moments);
         let harms: &[Harm] = match (target, moment) {
-            (Target::DataDir, _) | (Target::CleanShutdown, Running | Killed) => &[OlderCopy],
-            (Target::PartitionDir, _) => &[Delete, OlderCopy],
+            (Target::DataDir, _) => &[OlderCopy, Leftovers, TwoMoments],
+            (Target::CleanShutdown, Running | Killed) => &[OlderCopy],
+            (Target::PartitionDir, Running) => &[Delete, OlderCopy, Leftovers],
+            (Target::PartitionDir, _) => &[Delete, OlderCopy, Leftovers, TwoMoments],
             // These never change.
             (Target::PartitionJson | Target::RaftSnapshot | Target::NodeJson, _) => {
                 &[FlipBit, ZeroBlock, CutShort, Delete]

@@ -153,6 +153,11 @@ pub(super) fn damage(
     let mut paths = candidates(data_dir, case.target, topic);
     assert!(!paths.is_empty(), "there is no {:?} any more", case.target);
     if let Some(older) = older {
+        if case.harm != Harm::OlderCopy {
+            let place = place(case.target, topic);
+            let count = mix(&older.join(&place), &data_dir.join(&place), case.harm, rng);
+            return format!("{} has {count} files of an older copy", paths[0].display());
+        }
         return restore(data_dir, older, &paths, case, topic, rng);
     }
     let path = paths.swap_remove(rng.below(paths.len()));
@@ -202,6 +207,23 @@ fn restore(
     }
     copy(&older.join(&path), &to);
     format!("{} is an older copy", to.display())
+}
+
+/// Copies some files of an older directory into the present one. Returns their number.
+fn mix(older: &Path, present: &Path, harm: Harm, rng: &mut SeededRng) -> usize {
+    let mut count = 0;
+    for from in files_ending_with(older, "") {
+        let to = present.join(from.file_name().expect("it has a name"));
+        if from.is_dir() {
+            count += mix(&from, &to, harm, rng);
+        } else if (harm == Harm::Leftovers && !to.exists())
+            || (harm == Harm::TwoMoments && rng.below(2) == 0)
+        {
+            copy(&from, &to);
+            count += 1;
+        }
+    }
+    count
 }
 
 fn change(path: &Path, volume: Option<&Volume>, case: Case, rng: &mut SeededRng) -> String {

@@ -22,7 +22,7 @@ use chronik_base::testing::short_or_long;
 use chronik_tests::volume::Volume;
 use chronik_tests::{SeededRng, env_number};
 
-use self::case::{Case, Harm, Moment, Role, Target, Topic};
+use self::case::{Case, Moment, Role, Target, Topic};
 use self::files::OlderCopies;
 use self::load::Load;
 use self::supervised::{NODES, Supervised};
@@ -104,7 +104,10 @@ fn run(cluster: &mut Supervised, case: Case, rng: &mut SeededRng) {
     let mut load = Load::create(cluster, case.seed);
     let topic = load.topic_name(case.topic);
     load.write_history(cluster, rng);
-    let copies = (case.harm == Harm::OlderCopy).then(|| OlderCopies::take(cluster, case, &topic));
+    let copies = case
+        .harm
+        .needs_older_copy()
+        .then(|| OlderCopies::take(cluster, case, &topic));
     load.write_history(cluster, rng);
     load.leave_transaction_open(cluster, rng);
 

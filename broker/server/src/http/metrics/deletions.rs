@@ -13,7 +13,7 @@ use super::encode::NameAndHelp;
 /// The names of the reasons of each layer.
 const REASONS: &[&[&str]] = &[
     // Logs
-    &["retention"],
+    chronik_core::log::DELETION_REASONS,
     // The object store
     // Groups
 ];
@@ -47,4 +47,20 @@ fn encode_by_reason(
         total.encode(metric.encode_family(&[("reason", *reason)])?)?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn docs_internals_deletion_md_lists_each_reason_once() {
+        let page = chronik_base::testing::manual_page("internals/deletion.md");
+        let rows = page.lines().filter_map(|line| line.strip_prefix("| `"));
+        let mut documented: Vec<_> = rows.filter_map(|row| row.split('`').next()).collect();
+        let mut reasons = REASONS.concat();
+        documented.sort_unstable();
+        reasons.sort_unstable();
+        assert_eq!(documented, reasons);
+    }
 }

@@ -165,7 +165,7 @@ async fn a_segment_that_is_lost_right_after_its_truncation_is_noticed() {
     cluster.logs(1).close().expect("checkpointed");
     cluster
         .log(1)
-        .truncate_to(Offset::new(25))
+        .truncate_to(Offset::new(25), crate::log::TruncationReason::Recopy)
         .expect("no faults");
     cluster.stop(1, Stop::Crash);
     cluster.damage(1, &segment(20), &Damage::Delete);

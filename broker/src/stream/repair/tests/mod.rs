@@ -256,7 +256,9 @@ async fn a_log_that_begins_again_at_offset_0_writes_the_checkpoint_only_if_it_ha
     let mut cluster = Cluster::start(2, plain()).await;
     let restart = |cluster: &Cluster| {
         let start = crate::log::LocalStart::at(Offset::FIRST);
-        cluster.log(1).truncate_fully_and_start_at(start)
+        cluster
+            .log(1)
+            .truncate_fully_and_start_at(start, crate::log::TruncationReason::Recopy)
     };
     cluster.append(&numbered(0..30));
     cluster.logs(1).close().expect("checkpointed");
@@ -454,7 +456,7 @@ async fn a_scrub_goes_on_after_its_log_was_truncated() {
     scrubber.step(700).expect("scrubbed");
     cluster
         .log(0)
-        .truncate_to(Offset::new(20))
+        .truncate_to(Offset::new(20), crate::log::TruncationReason::Recopy)
         .expect("no faults");
     for _ in 0..10 {
         scrubber.step(700).expect("scrubbed");

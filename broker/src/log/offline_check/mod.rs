@@ -1,4 +1,10 @@
 //! Checks the logs of a data directory whose node is stopped. Files are only opened for reading.
+//!
+//! A trial start decides which segments each log has, and where it ends. The check then reads what a
+//! start takes on trust.
+
+mod overlay;
+mod trial_start;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -8,9 +14,11 @@ use std::sync::Arc;
 
 use chronik_base::ids::{Offset, PartitionIndex, TopicId, TopicPartition};
 use chronik_base::io::disk::{Disk, OpenMode};
+use trial_start::TrialStart;
 
 use super::checkpoint::{self, Checkpoint, LogCheckpoint, SegmentCheckpoint};
-use super::error::is_lost_content;
+use super::deletion::SetAsideReason;
+use super::error::{LogError, is_lost_content};
 use super::files::{self, LOCAL_START_FILE, METADATA_FILE};
 use super::local_start_file::LocalStartFile;
 use super::manager::loading::{differ_in_one_byte, has_segments};
@@ -19,6 +27,7 @@ use super::producer_state::ProducerStateManager;
 use super::segment::survey::survey;
 use super::segment::transaction_index::TransactionIndex;
 use super::segment::{Boundary, Hole, index};
+use super::set_aside::{DAMAGED_DIR, SetAside};
 
 /// Further holes of a segment are reported as one.
 const MAX_HOLES: usize = 16;
@@ -80,8 +89,10 @@ pub fn check_logs(
     is_clean: bool,
     progress: &mut dyn FnMut(u64, u64),
 ) -> CheckReport {
+    let start = TrialStart::run(disk, data_dir, is_clean);
     let mut check = Check {
         disk,
+        start: start.as_ref().ok(),
         is_clean,
         report: CheckReport::default(),
         total_bytes: 0,
@@ -113,11 +124,28 @@ pub fn check_logs(
     for (id, log) in missing {
         check.missing_log(&root, id, log);
     }
+    match &start {
+        Ok(start) => start.set_aside.iter().for_each(|it| check.set_aside(it)),
+        Err(error) => {
+            let mut findings = check.report.findings.iter();
+            if !findings.any(|it| it.kind == FindingKind::Unchecked) {
+                let kind = match error {
+                    LogError::Unproven(_) => FindingKind::Damaged,
+                    _ => FindingKind::Unchecked,
+                };
+                check
+                    .report
+                    .add(kind, &root, format!("a start would fail: {error}"));
+            }
+        }
+    }
     check.report
 }
 
 struct Check<'a> {
     disk: &'a Arc<dyn Disk>,
+    /// `None` if it has failed. Only the segments of the checkpoint are checked then.
+    start: Option<&'a TrialStart>,
     is_clean: bool,
     report: CheckReport,
     total_bytes: u64,
@@ -125,6 +153,25 @@ struct Check<'a> {
 }
 
 impl Check<'_> {
+    fn set_aside(&mut self, SetAside { path, from, reason }: &SetAside) {
+        let (kind, why) = match reason {
+            SetAsideReason::InterruptedWrite => {
+                (FindingKind::Note, "a write that a crash has interrupted")
+            }
+            SetAsideReason::Leftover => {
+                (FindingKind::Note, "a leftover that is no part of the log")
+            }
+            SetAsideReason::Unexplained
+            | SetAsideReason::Damaged
+            | SetAsideReason::Truncated(_) => (
+                FindingKind::Damaged,
+                "does not continue the log, but may have acknowledged records",
+            ),
+        };
+        let what = format!("from byte {from} on: {why}; a start moves it to {DAMAGED_DIR}");
+        self.report.add(kind, path, what);
+    }
+
     /// The names of a directory's subdirectories or files, in order.
     fn list(&mut self, folder: &Path, is_dir: bool) -> BTreeSet<String> {
         let entries = match self.disk.list(folder) {
@@ -263,28 +310,21 @@ impl Check<'_> {
             let names = names.iter();
             names.filter_map(move |name| files::offset_of(name, suffix))
         };
-        let known: BTreeMap<_, _> = log.segments.iter().map(|it| (it.base, it)).collect();
-        let needed = known.values().filter(|it| it.size > 0).map(|it| it.base);
-        let bases: BTreeSet<Offset> = offsets_of(".log").chain(needed).collect();
-        let mut bases = bases.into_iter().peekable();
-        while let Some(base) = bases.next() {
-            let (known, next) = (known.get(&base).copied(), bases.peek().copied());
-            let is_deleted = next.is_some_and(|next| next <= log.local_start)
-                || (next.is_some() && known.is_some_and(|it| it.end <= log.local_start));
-            if !is_deleted {
-                let path = files::segment_path(folder, base);
-                let checked = self.segment(&path, log, known, (base, next));
-                self.report.unless_failed(&path, checked);
-                self.indexes(folder, base, known);
+        let recovered = self
+            .start
+            .and_then(|it| Some((&it.disk, it.logs.get(folder)?)));
+        let (disk, content) = recovered.map_or((self.disk, log), |(disk, it)| (disk, &it.content));
+        for segment in &content.segments {
+            if segment.size == 0 || segment.end <= content.local_start {
+                continue;
             }
-        }
-        for name in &names {
-            // The result of a compaction, which the next start puts in the place of other segments.
-            if let Some((base, end)) = files::swap_range(name) {
-                let path = folder.join(name);
-                let checked = self.segment(&path, log, None, (base, Some(end)));
-                self.report.unless_failed(&path, checked);
-            }
+            let path = files::segment_path(folder, segment.base);
+            let holes = recovered.and_then(|it| it.1.holes.get(&segment.base));
+            let holes = holes.map_or(&[][..], Vec::as_slice);
+            let checked = self.segment(&**disk, &path, content, segment, holes);
+            self.report.unless_failed(&path, checked);
+            let known = log.segments.iter().find(|it| it.base == segment.base);
+            self.indexes(folder, segment.base, known);
         }
         let snapshots = offsets_of(".snapshot").chain(log.producer_snapshot);
         for at in snapshots.collect::<BTreeSet<_>>() {
@@ -306,76 +346,52 @@ impl Check<'_> {
         }
     }
 
-    /// `next` is the base of the following segment.
+    /// Reads a segment of `log` from `disk`. The trial start has found the holes `at_start` in it.
     fn segment(
         &mut self,
+        disk: &dyn Disk,
         path: &Path,
         log: &LogCheckpoint,
-        known: Option<&SegmentCheckpoint>,
-        (base, next): (Offset, Option<Offset>),
+        segment: &SegmentCheckpoint,
+        at_start: &[Hole],
     ) -> io::Result<()> {
-        let start = Boundary {
-            position: 0,
-            offset: base,
-        };
-        let known_end = known.map_or(start, |it| Boundary {
-            position: it.size.into(),
-            offset: it.end,
-        });
-        let size = known_end.position;
+        let size = u64::from(segment.size);
         let whole = [Hole {
-            bytes: 0..size as u32,
-            offsets: base..known_end.offset,
+            bytes: 0..segment.size,
+            offsets: segment.base..segment.end,
         }];
-        let file = match self.disk.open(path, OpenMode::Read) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                self.add_holes(path, log, &whole, |_| "the file is missing".to_owned());
-                return Ok(());
-            }
-            other => other?,
-        };
+        // A start creates an empty file in the place of a missing one.
+        if !self.disk.exists(path)?
+            && (!disk.exists(path)? || disk.open(path, OpenMode::Read)?.is_empty()?)
+        {
+            self.add_holes(path, log, &whole, |_| "the file is missing".to_owned());
+            return Ok(());
+        }
+        let file = disk.open(path, OpenMode::Read)?;
         let length = file.len()?;
-        let sealed = known.filter(|_| known != log.segments.last());
-        if length > size && sealed.is_some() {
+        let is_sealed = Some(segment) != log.segments.last();
+        if length > size && is_sealed {
             self.add_holes(path, log, &whole, |_| {
                 format!("the file has {length} instead of {size} bytes: it is another version")
             });
             return Ok(());
         }
-        let epochs = |offset| {
-            let (epoch, span) = log.epochs.span_at(offset)?;
-            let span = span.start..span.end.min(log.recovery_point);
-            span.contains(&offset).then_some((epoch, span))
-        };
-        let found = survey(&*file, start, known_end, &epochs)?;
-        if sealed.is_some_and(|it| found.is_other_version(it.max_timestamp)) {
+        let [start, end] = [(0, segment.base), (size, segment.end)]
+            .map(|(position, offset)| Boundary { position, offset });
+        let found = survey(&*file, start, end, &|offset| log.epochs.span_at(offset))?;
+        if is_sealed && found.is_other_version(segment.max_timestamp) {
             self.add_holes(path, log, &whole, |_| {
                 "the file lacks the segment's last batches: it is another version".to_owned()
             });
             return Ok(());
         }
         let mut holes = found.holes;
-        if length > size {
-            let end = Boundary {
-                position: length,
-                offset: next.unwrap_or(Offset::new(i64::MAX)),
-            };
-            for mut hole in survey(&*file, known_end, end, &epochs)?.holes {
-                if hole.offsets.end.get() == i64::MAX {
-                    // Only the checkpoint can tell how far the lost batches reached.
-                    hole.offsets.end = log.recovery_point.max(hole.offsets.start);
-                }
-                if !self.is_clean && hole.offsets.start >= log.recovery_point {
-                    let what = format!(
-                        "no valid batch at byte {}, after the checkpoint: an interrupted write, or the journal has it",
-                        hole.bytes.start
-                    );
-                    self.report.add(FindingKind::Note, path, what);
-                    break;
-                }
-                holes.push(hole);
-            }
-        }
+        let overlap = |one: &Hole, other: &Hole| {
+            one.bytes.start < other.bytes.end && other.bytes.start < one.bytes.end
+        };
+        holes.retain(|hole| !at_start.iter().any(|it| overlap(it, hole)));
+        holes.extend_from_slice(at_start);
+        holes.sort_unstable_by_key(|hole| hole.bytes.start);
         self.add_holes(path, log, &holes, |hole| {
             let Range { start, end } = hole.bytes;
             if u64::from(end) > length {
