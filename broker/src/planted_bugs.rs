@@ -60,6 +60,8 @@ pub enum PlantedBug {
     GroupOffsetsLast,
     /// Compaction includes records above the remote end.
     CompactionAboveRemoteEnd,
+    /// The last backup before a log start has moved is thinned out like any other.
+    LastCopyThinnedOut,
     /// The leader of a mirror partition begins its own epoch in the log.
     MirrorBeginsEpoch,
     /// A cluster with a mirror keeps giving out the producer ids that the source gives out too.

@@ -25,11 +25,14 @@ use chronik_core::metadata::topic_names::{
 use chronik_core::metadata::{
     BackupId, Capability, Command, Image, Membership, MembershipError, ProposeError, Refused,
 };
+#[cfg(any(test, feature = "testing"))]
+use chronik_core::planted_bugs::{PlantedBug, is_planted};
 use tokio::time::Instant;
 
 use super::catalog;
 use super::expiry::{self, Retention};
 use super::format::{Backup, BackupError, PartitionBehind};
+use super::shortening::{self, DeletedRecords};
 use super::step::{self, Leaders, Step, StepTimeouts};
 use crate::keys;
 use crate::manifest::ObjectError;
@@ -187,7 +190,6 @@ impl BackupContext {
         offsets: Arc<Image>,
         deadline: Instant,
     ) -> Result<Arc<Image>, BackupFailure> {
-        use chronik_core::planted_bugs::{PlantedBug, is_planted};
         if !is_planted(PlantedBug::GroupOffsetsLast) {
             return Ok(offsets);
         }
@@ -302,8 +304,15 @@ impl BackupContext {
         previous: Option<&Backup>,
         succession: Succession<'_>,
     ) -> Result<(), BackupFailure> {
+        let previous = previous.filter(|it| it.header.id.timeline == backup.header.id.timeline);
+        let has_last_copy = match previous {
+            Some(previous) => {
+                self.has_deleted_records(previous, backup).await
+                    || expiry::has_last_copy(&previous.image, &backup.image)
+            }
+            None => true,
+        };
         let Backup { header, image, .. } = backup;
-        let previous = previous.filter(|it| it.header.id.timeline == header.id.timeline);
         let newest = match previous {
             Some(previous) => Some(previous.header.clone()),
             None => catalog::list(&self.store).await?.1,
@@ -318,7 +327,7 @@ impl BackupContext {
             if newest.id >= header.id {
                 return Err(BackupFailure::Overtaken);
             }
-            if previous.is_none_or(|it| expiry::has_last_copy(&it.image, image)) {
+            if has_last_copy {
                 newest.pinned.insert(newest.id);
             }
             let verified = image.backup_check().and_then(|it| it.verified);
@@ -332,6 +341,36 @@ impl BackupContext {
             (header.pinned, header.retention_ms) = (BTreeSet::new(), None);
         }
         Ok(())
+    }
+
+    /// Whether `previous` is pinned because the `new` backup has deleted records that the others lack.
+    /// Notes in the new one which topics have done so.
+    async fn has_deleted_records(&self, previous: &Backup, new: &mut Backup) -> bool {
+        #[cfg(any(test, feature = "testing"))]
+        if is_planted(PlantedBug::LastCopyThinnedOut) {
+            return false;
+        }
+        let (spacing, interval) = (self.options.deletion_interval, self.options.interval);
+        let deleted = DeletedRecords::between(&previous.image, &new.image);
+        let lasting = expiry::newest_lasting(&previous.header, spacing);
+        let earlier = match lasting.filter(|_| deleted.depend_on_earlier()) {
+            Some(id) => catalog::read(&self.store, id).await.map(Some),
+            None => Ok(None),
+        };
+        let earlier = earlier.unwrap_or_else(|error| {
+            tracing::warn!(%error, "a backup that cannot be read counts as no copy of deleted records");
+            None
+        });
+        let shortened = deleted.shortened_topics(earlier.as_ref().map(|it| &it.image));
+        let memory = spacing.as_millis().div_ceil(interval.as_millis().max(1));
+        let memory = u32::try_from(memory).unwrap_or(u32::MAX);
+        new.shortenings.clone_from(&previous.shortenings);
+        let topics = shortening::pinning_topics(&mut new.shortenings, shortened, memory);
+        if let Some(first) = topics.first().and_then(|id| new.image.topic_by_id(*id)) {
+            let (backup, topics) = (previous.header.id.to_string(), topics.len());
+            tracing::info!(backup, topics, first = %first.name, "a backup is kept for the whole retention time, because it is the last one with records that were deleted");
+        }
+        !topics.is_empty()
     }
 
     /// Reads a backup. If it is lost, the one before it has the next best offsets of groups. That must be

@@ -35,6 +35,14 @@ pub(super) fn has_last_copy(backup: &Image, next: &Image) -> bool {
         || logs.any(|(id, log)| next.remote_log(&id).is_none_or(|it| it.end < log.end))
 }
 
+/// The newest of the earlier backups of this timeline that will not be thinned out.
+pub(super) fn newest_lasting(header: &BackupHeader, spacing: Duration) -> Option<BackupId> {
+    let earlier = ages(header).into_iter().filter(|(id, _)| *id < header.id);
+    let mut earlier = earlier.filter(|(id, _)| id.timeline == header.id.timeline);
+    let lasting = earlier.rfind(|(id, age)| *age > ms(spacing) || header.pinned.contains(id));
+    lasting.map(|(id, _)| id)
+}
+
 /// Lists in `new` the earlier backups that it keeps, and always those that are `spared`. `previous` is the
 /// last backup, which may be of the timeline from which this one was restored.
 pub(super) fn inherit(

@@ -4,17 +4,18 @@
 //! read without the body, which has the snapshot of the metadata. Both are protobuf messages, like that
 //! snapshot.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
-use chronik_base::ids::PartitionIndex;
+use chronik_base::ids::{PartitionIndex, TopicId};
 use chronik_config::TopicDefaults;
 use chronik_core::metadata::codec::DecodeError;
 use chronik_core::metadata::{BackupId, BackupRecord, Image, Timeline, snapshot};
 use crc_fast::crc32_iscsi as crc32c;
 use prost::Message as _;
 
+use super::shortening::Shortening;
 use crate::store::{ErrorKind, StoreError};
 
 const MAGIC: [u8; 4] = *b"CKBK";
@@ -105,6 +106,8 @@ pub struct Backup {
     pub topics_not_copied: Vec<String>,
     /// Those of the controller's node. Empty before cluster version 5.
     pub topic_defaults: TopicDefaults,
+    /// The topics that have lately deleted records which only one backup had. Releases before 0.4 ignore it.
+    pub shortenings: BTreeMap<TopicId, Shortening>,
 }
 
 impl Backup {
@@ -132,6 +135,7 @@ impl Backup {
             behind: Vec::new(),
             topics_not_copied: Vec::new(),
             topic_defaults: TopicDefaults::new(),
+            shortenings: BTreeMap::new(),
         }
     }
 
@@ -142,11 +146,17 @@ impl Backup {
             partition: it.partition.get(),
             reason: it.reason.clone(),
         });
+        let shortenings = self.shortenings.iter().map(|(id, it)| ShorteningMessage {
+            topic_id: id.to_bytes().to_vec(),
+            pins: it.pins,
+            quiet_backups: it.quiet_backups,
+        });
         let body = BodyMessage {
             snapshot: snapshot::encode(&self.image).into(),
             behind: behind.collect(),
             topics_not_copied: self.topics_not_copied.clone(),
             topic_defaults: self.topic_defaults.clone(),
+            shortenings: shortenings.collect(),
         };
         let (header, body) = (self.header.message().encode_to_vec(), body.encode_to_vec());
         let mut preamble = MAGIC.to_vec();
@@ -187,12 +197,24 @@ impl Backup {
                 reason: it.reason,
             })
         });
+        let shortenings = body.shortenings.into_iter().map(|it| {
+            let id = it.topic_id.try_into().ok().and_then(TopicId::from_bytes);
+            let shortening = Shortening {
+                pins: it.pins,
+                quiet_backups: it.quiet_backups,
+            };
+            Ok((
+                id.ok_or_else(|| damaged(key, "a topic id is not valid"))?,
+                shortening,
+            ))
+        });
         Ok(Self {
             header,
             image,
             behind: behind.collect::<Result<_, BackupError>>()?,
             topics_not_copied: body.topics_not_copied,
             topic_defaults: body.topic_defaults,
+            shortenings: shortenings.collect::<Result<_, BackupError>>()?,
         })
     }
 }
@@ -386,6 +408,18 @@ struct BodyMessage {
     topics_not_copied: Vec<String>,
     #[prost(btree_map = "string, string", tag = "10")]
     topic_defaults: TopicDefaults,
+    #[prost(message, repeated, tag = "11")]
+    shortenings: Vec<ShorteningMessage>,
+}
+
+#[derive(prost::Message)]
+struct ShorteningMessage {
+    #[prost(bytes = "vec", tag = "1")]
+    topic_id: Vec<u8>,
+    #[prost(uint32, tag = "2")]
+    pins: u32,
+    #[prost(uint32, tag = "3")]
+    quiet_backups: u32,
 }
 
 #[derive(prost::Message)]

@@ -4,6 +4,7 @@
 //! In reading order:
 //! - `format`: the object's bytes
 //! - `expiry`: which earlier backups a new one keeps
+//! - `shortening`: which deletions of records pin the backup before them
 //! - `catalog`: finds and reads backups, with nothing but the store
 //! - `verification`: checks all objects that a backup needs
 //! - `step`: has the leaders upload a set of partitions
@@ -15,6 +16,9 @@ mod catalog;
 mod expiry;
 mod format;
 mod schedule;
+mod shortening;
+#[cfg(test)]
+mod shortening_tests;
 mod step;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -28,6 +32,7 @@ pub use catalog::{kept, read, read_header};
 pub use format::{Backup, BackupError, BackupHeader, KeptBackup, PartitionBehind, is_backup};
 pub use schedule::Backups;
 pub(crate) use schedule::while_controller;
+pub use shortening::{MAX_PINS_OF_TOPIC, Shortening};
 pub use step::{Leaders, MAX_UPLOAD_REQUESTS, UploadAnswer, UploadRequest, UploadState};
 pub(crate) use verification::read_object;
 pub use verification::{Problem, Verification, VerifyDepth, verify};

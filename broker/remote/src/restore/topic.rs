@@ -63,6 +63,22 @@ impl fmt::Display for LastBackup {
 pub struct BackedUpTopic {
     pub backup: Backup,
     pub topic: Arc<Topic>,
+    /// Only if no backup was named.
+    pub longer: Option<LongerBackup>,
+}
+
+/// An earlier backup in which a topic has more than twice as many offsets: the last before it was shortened.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LongerBackup {
+    pub id: BackupId,
+    /// For each partition.
+    lengths: Vec<u64>,
+}
+
+impl LongerBackup {
+    pub fn offsets(&self) -> u64 {
+        self.lengths.iter().sum()
+    }
 }
 
 impl BackedUpTopic {
@@ -96,7 +112,7 @@ impl BackedUpTopic {
     ) -> Result<Self, FindTopicError> {
         let restored_from = present.timeline_claim().and_then(|it| it.restored_from);
         let (mut seen, mut deleted) = (BTreeSet::new(), Vec::new());
-        let (mut chosen, mut why_none) = (None, None);
+        let (mut chosen, mut why_none): (Option<(Self, _)>, _) = (None, None);
         // That of a backup which directly follows the next one that is read.
         let mut damage = None;
         for &id in kept.iter().rev() {
@@ -120,9 +136,15 @@ impl BackedUpTopic {
                 continue;
             }
             let newer_damage = damage.take();
-            let Some(found) = Self::of(backup, name).filter(|it| seen.insert(it.topic.id)) else {
+            let Some(found) = Self::of(backup, name) else {
                 continue;
             };
+            if !seen.insert(found.topic.id) {
+                if let Some((chosen, _)) = &mut chosen {
+                    chosen.compare_with_earlier(&found);
+                }
+                continue;
+            }
             if found.backup.image.is_being_copied(&found.topic) {
                 why_none = why_none.or(Some(FindTopicError::Unfinished(id)));
                 continue;
@@ -153,7 +175,47 @@ impl BackedUpTopic {
 
     fn of(backup: Backup, name: &str) -> Option<Self> {
         let topic = Arc::clone(backup.image.topic(name)?);
-        Some(Self { backup, topic })
+        Some(Self {
+            backup,
+            topic,
+            longer: None,
+        })
+    }
+
+    /// Takes the earlier backups from new to old.
+    fn compare_with_earlier(&mut self, earlier: &Self) {
+        if earlier.topic.id != self.topic.id {
+            return;
+        }
+        let candidate = LongerBackup {
+            id: earlier.backup.header.id,
+            lengths: earlier.lengths(),
+        };
+        let is_better = match &self.longer {
+            None => candidate.offsets() > self.offsets().saturating_mul(2),
+            // Partitions may have been emptied one after the other.
+            Some(later) => {
+                let mut lengths = candidate.lengths.iter().zip(&later.lengths);
+                candidate.offsets() > later.offsets()
+                    && lengths.any(|(earlier, later)| *earlier > later.saturating_mul(2))
+            }
+        };
+        if is_better {
+            self.longer = Some(candidate);
+        }
+    }
+
+    /// The number of offsets of all partitions.
+    pub fn offsets(&self) -> u64 {
+        self.lengths().iter().sum()
+    }
+
+    fn lengths(&self) -> Vec<u64> {
+        let length = |(id, _)| {
+            let log = self.backup.image.remote_log(&id);
+            log.map_or(0, |it| it.next_offset().since(it.log_start))
+        };
+        self.topic.indexed().map(length).collect()
     }
 
     /// The settings with which the topic behaves as it did, in a cluster that has these defaults.

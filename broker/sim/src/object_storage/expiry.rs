@@ -1,11 +1,15 @@
 //! A backup never expires early, whatever the clocks say, and however long there were no backups (rule 14):
 //! - Each backup keeps the one before it, and the newest that is known to restore.
-//! - The last backup that has a topic, and a requested one, stay until backups were taken for the retention
-//!   time. If a node has a shorter one, they stay for at least half of the time that they were taken with.
+//! - The last backup that has a topic, the last one that has some records, and a requested one, stay until
+//!   backups were taken for the retention time. A topic whose records were deleted often is exempt. If a node has a shorter one, they stay for at least half of the time that they were taken with.
 //! - The backups of the source of a restore stay for the source's retention time.
 
-use chronik_core::metadata::BackupId;
-use chronik_remote::backup::Backup;
+use std::iter::successors;
+use std::sync::Arc;
+
+use chronik_base::ids::{TopicId, TopicPartition};
+use chronik_core::metadata::{BackupId, Image, RemoteLog};
+use chronik_remote::backup::{Backup, MAX_PINS_OF_TOPIC};
 
 use super::Workload;
 use super::faults::StoreFault;
@@ -93,7 +97,55 @@ impl Workload {
                 .chain([&new.image])
                 .any(|it| it.topic_by_id(topic).is_some())
         };
-        let topic = old.image.topics().find(|it| !has_later(it.id))?;
-        Some(format!("it has the last copy of {}", topic.name))
+        if let Some(topic) = old.image.topics().find(|it| !has_later(it.id)) {
+            return Some(format!("it has the last copy of {}", topic.name));
+        }
+        // Other rules let an earlier backup expire first, so one that `old` keeps counts as a copy.
+        let earlier = old.header.kept.iter().map(|it| it.id);
+        let earlier: Vec<_> = earlier.filter_map(|it| bucket.backup(it)).collect();
+        let next = self.successor(old, new)?;
+        let is_last_copy = |(partition, log): &(TopicPartition, &RemoteLog)| {
+            let deleted_end = next.image.remote_log(partition).map(|it| it.log_start);
+            let deleted_end = deleted_end.unwrap_or(log.log_start).min(log.end);
+            let has_them = |it: &Arc<Backup>| {
+                let end = it.image.remote_log(partition).map(|it| it.end);
+                end >= Some(deleted_end)
+            };
+            let has_copy = earlier.iter().any(has_them);
+            deleted_end > log.log_start
+                && (deleted_end == log.end || !has_copy)
+                && self.deletions_until(partition.topic, old) < MAX_PINS_OF_TOPIC
+        };
+        let (partition, _) = old.image.remote_logs().find(is_last_copy)?;
+        self.count("last backups with deleted records");
+        Some(format!("it has the last copy of records of {partition:?}"))
+    }
+
+    /// The backup that Raft had recorded before this one, if it is of the same timeline.
+    fn predecessor(&self, backup: &Backup) -> Option<Arc<Backup>> {
+        let id = backup.image.last_backup()?.id;
+        let previous = self.access.bucket.backup(id);
+        previous.filter(|_| id.timeline == backup.header.id.timeline)
+    }
+
+    /// The backup after `old`, among the predecessors of `new`.
+    fn successor(&self, old: &Backup, new: &Backup) -> Option<Arc<Backup>> {
+        let mut chain = successors(self.predecessor(new), |it| self.predecessor(it));
+        chain.find(|it| it.image.last_backup().map(|last| last.id) == Some(old.header.id))
+    }
+
+    /// In how many backups up to `last` a log start of the topic has moved.
+    fn deletions_until(&self, topic: TopicId, last: &Backup) -> u32 {
+        let starts = |image: &Image| -> i64 {
+            let logs = image.remote_logs().filter(|(id, _)| id.topic == topic);
+            logs.map(|(_, log)| log.log_start.get()).sum()
+        };
+        let (mut later, mut count) = (starts(&last.image), 0);
+        for backup in successors(self.predecessor(last), |it| self.predecessor(it)) {
+            let earlier = starts(&backup.image);
+            count += u32::from(earlier != later);
+            later = earlier;
+        }
+        count
     }
 }

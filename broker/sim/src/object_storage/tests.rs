@@ -40,3 +40,9 @@ fn planted_bugs_are_found() {
     let scenario = Scenario::with_store;
     assert_found_by_pinned_seeds(&PlantedBug::OF_OBJECT_STORAGE, scenario, &FINDING_SEEDS);
 }
+
+#[test]
+fn a_last_copy_of_deleted_records_that_is_thinned_out_is_found() {
+    let bug = PlantedBug::LastCopyThinnedOut;
+    assert_found_by_pinned_seeds(&[bug], Scenario::with_store, &[2]);
+}
