@@ -32,6 +32,8 @@ pub enum PlantedBug {
     DamagedLeaderTruncates,
     /// Recovery takes a leftover file for the end of its log, and sets all later segments aside.
     LeftoverEndsLog,
+    /// A commit marker whose loss is accepted is not written again.
+    CommitMarkerGivenUp,
     /// Markers are sent before the record that prepares them is committed.
     MarkerBeforePrepare,
     /// A marker does not clear the verification guard of its producer.

@@ -48,7 +48,7 @@ pub(super) fn empty_batches(
         .map(move |base| empty_batch(base, gap.end.since(base).min(MAX_SPAN), epoch, timestamp))
 }
 
-fn empty_batch(
+pub(super) fn empty_batch(
     base: Offset,
     span: u64,
     epoch: LeaderEpoch,

@@ -21,7 +21,7 @@
 //! - `validation`: the checks of produced and of mirrored batches
 //! - `partition_log`: [`Log`] itself: appends, reads, truncation, retention
 //! - `compaction`: `cleanup.policy=compact`
-//! - `repair`: fills the holes of damaged segments
+//! - `repair`: fills the holes of damaged segments; `lost_batches`: what replaces those that are given up
 //! - `manager`: all logs of a data directory, and their background work
 //! - `deletion`: the reasons for which records leave a log
 //! - `offline_check`: checks the logs of a stopped node
@@ -45,6 +45,7 @@ mod format;
 mod health;
 mod leader_epochs;
 pub mod local_start_file;
+mod lost_batches;
 mod manager;
 pub mod offline_check;
 mod partition_log;

@@ -9,10 +9,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use chronik_base::ids::{LeaderEpoch, Offset, ProducerEpoch};
+use chronik_base::ids::{LeaderEpoch, Offset};
 use chronik_base::io::disk::OpenMode;
 use chronik_base::record::batch::{BatchHeader, NO_TIMESTAMP, set_offset_and_epoch};
-use chronik_base::record::{BatchBuilder, EndTransactionMarker, TransactionResult};
 
 use super::compaction::{CompactedFile, replace_group};
 use super::context::LogCounters;
@@ -20,6 +19,7 @@ use super::deletion::SetAsideReason;
 use super::empty_batch::empty_batches;
 use super::error::{LogError, ReadError};
 use super::leader_epochs::LeaderEpochCache;
+use super::lost_batches::OpenTransactions;
 use super::partition_log::Log;
 use super::segment::transaction_index::AbortedTransaction;
 use super::segment::{Boundary, Hole, ReadSource, Segment};
@@ -92,13 +92,32 @@ impl LogPiece {
         (bytes > 0).then_some((bytes as u32, end))
     }
 
-    fn headers(&self) -> impl Iterator<Item = BatchHeader> {
+    /// The end of the last offsets without a record. `start` is the requested offset.
+    pub fn last_gap_end(&self, start: Offset) -> Option<Offset> {
+        let (mut next, mut gap_end) = (start, None);
+        for header in self.headers() {
+            if header.has_gaps() {
+                gap_end = Some(header.end().min(self.end));
+            } else if header.base() > next {
+                gap_end = Some(header.base());
+            }
+            next = header.end();
+        }
+        (next < self.end).then_some(self.end).or(gap_end)
+    }
+
+    pub(super) fn batches(&self) -> impl Iterator<Item = (BatchHeader, &[u8])> {
         let mut rest = &self.batches[..];
         std::iter::from_fn(move || {
             let header = BatchHeader::read(rest).ok()?;
-            rest = rest.get(header.size()..).unwrap_or_default();
-            Some(header)
+            let batch;
+            (batch, rest) = rest.split_at(header.size().min(rest.len()));
+            Some((header, batch))
         })
+    }
+
+    fn headers(&self) -> impl Iterator<Item = BatchHeader> {
+        self.batches().map(|(header, _)| header)
     }
 }
 
@@ -307,6 +326,7 @@ impl Log {
             copied_bytes: 0,
             first_lost: None,
             is_own_wrong: false,
+            transactions: OpenTransactions::default(),
             old,
         })
     }
@@ -390,6 +410,7 @@ pub struct SegmentRewrite {
     copied_bytes: usize,
     first_lost: Option<Offset>,
     is_own_wrong: bool,
+    transactions: OpenTransactions,
 }
 
 impl SegmentRewrite {
@@ -431,30 +452,29 @@ impl SegmentRewrite {
                 self.log.state().add_repaired(self.old.base(), &header);
             }
             let copied = piece.aborted.iter().find(|it| it.last == header.base());
-            let aborted = self.old.aborted().find(header.base()).or(copied.copied());
+            let aborted = match (self.old.aborted().find(header.base()), copied) {
+                // The copy that is less compacted has earlier records of the transaction.
+                (Some(own), Some(copied)) => Some(AbortedTransaction {
+                    first: own.first.min(copied.first),
+                    last_stable: own.last_stable.min(copied.last_stable),
+                    ..own
+                }),
+                (own, copied) => own.or(copied.copied()),
+            };
             self.write(&header, &batch, aborted)?;
         }
         self.next = self.next.max(end);
         Ok(())
     }
 
-    /// Gives up the records below `end`. Aborted transactions keep their markers, or their other
-    /// records would count as committed.
-    pub fn skip_to(&mut self, end: Offset) -> Result<(), LogError> {
+    /// Gives up the records below `end`. The others keep the outcome of their transactions.
+    pub fn skip_to(&mut self, end: Offset) -> Result<(), ReadError> {
         let lost = self.next..end.min(self.end);
-        let mut aborted = self.old.aborted().read(<[_]>::to_vec);
-        aborted.retain(|it| lost.contains(&it.last));
-        for aborted in aborted {
-            let marker = EndTransactionMarker {
-                result: TransactionResult::Abort,
-                coordinator_epoch: 0,
-            };
-            let (producer, epoch) = (aborted.producer_id, ProducerEpoch::FIRST);
-            let batch = BatchBuilder::transaction_marker(NO_TIMESTAMP, producer, epoch, marker);
-            let mut batch = BytesMut::from(batch.build());
-            set_offset_and_epoch(&mut batch, aborted.last, self.epoch_span(aborted.last).0);
+        let substitutes = (self.transactions).substitutes(&self.log, self.old.base(), &lost)?;
+        for (offset, substitute) in substitutes {
+            let batch = substitute.encode(offset, self.epoch_span(offset).0);
             let header = BatchHeader::read_stored(&batch).expect("it was just written");
-            self.write(&header, &batch, Some(aborted))?;
+            self.write(&header, &batch, substitute.aborted())?;
         }
         if lost.end > self.log.offsets().local_start {
             self.first_lost.get_or_insert(lost.start);
@@ -482,6 +502,7 @@ impl SegmentRewrite {
         }
         self.output.write(batch, drop)?;
         self.new.grow(header);
+        self.transactions.add(header);
         if let Some(aborted) = aborted.filter(|_| header.is_control() && header.count > 0) {
             self.new.aborted_mut().push(aborted);
         }

@@ -37,6 +37,9 @@ pub(super) struct DamageRow {
     offsets: Vec<OffsetsRow>,
     #[serde(skip)]
     offsets_text: String,
+    /// One that has some of the offsets, if no replica does.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    backup: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -59,6 +62,7 @@ pub(super) fn damage_rows(partitions: &[DamagedPartition]) -> Vec<DamageRow> {
                 state: damage.state().name(),
                 offsets: offsets.collect(),
                 offsets_text: damage.offsets_text(),
+                backup: damage.backup.clone(),
             }
         })
     });
@@ -71,7 +75,7 @@ pub(super) fn damage_table(rows: &[DamageRow]) -> String {
             it.topic.clone(),
             it.partition.to_string(),
             it.node.to_string(),
-            it.state.to_owned(),
+            (it.backup.as_ref()).map_or(it.state.to_owned(), |it| format!("only in backup {it}")),
             it.offsets_text.clone(),
         ]
     });
@@ -84,6 +88,17 @@ struct Loss {
     /// Why a repair may still succeed.
     possible_repair: Option<String>,
     damage: Vec<DamageRow>,
+}
+
+/// How to get at the records that only a backup has.
+pub(super) fn backup_advice(loss: &DamagedPartition) -> Option<String> {
+    let (backup, topic) = (
+        loss.damage.iter().find_map(|it| it.backup.as_ref())?,
+        &loss.topic,
+    );
+    Some(format!(
+        "  backup {backup} has some of them, but a repair from it could bring deleted keys back; to read them, first run: chronik backup restore {topic} --as NEW --backup {backup}\n"
+    ))
 }
 
 /// What each replica gives up, in a line for each.
@@ -102,7 +117,8 @@ fn consequences(loss: &DamagedPartition) -> String {
             ),
         }
     });
-    let lines: String = lines.collect();
+    let mut lines: String = lines.collect();
+    lines.extend(backup_advice(loss));
     format!("partition {}:{}\n{lines}", loss.topic, loss.partition)
 }
 

@@ -12,12 +12,14 @@
 //! - `indexes` loads and keeps manifests and indexes
 //! - `memory` counts the bytes of all these
 //! - `timestamps` looks records up by time
+//! - `piece` reads for the repair of a replica, without the cache
 
 mod cache;
 mod chunk;
 mod downloads;
 mod indexes;
 mod memory;
+mod piece;
 mod quota;
 mod read_ahead;
 #[cfg(any(test, feature = "testing"))]

@@ -55,6 +55,7 @@ fn describe_replica(replica: &DamagedReplica) -> impl Iterator<Item = proto::Dam
         node: replica.node.get(),
         state: state.into(),
         offsets: offsets.iter().map(offset_range).collect(),
+        backup: None,
     })
 }
 
@@ -72,6 +73,24 @@ fn describe_partition(
     }
 }
 
+/// Names the last backup where the store has offsets that no replica has.
+fn with_backup(
+    mut partition: proto::DamagedPartition,
+    image: &Image,
+    id: TopicPartition,
+) -> proto::DamagedPartition {
+    let is_uploaded = |it: &proto::OffsetRange| {
+        let log = image.remote_log(&id).filter(|it| it.manifest.is_some());
+        log.is_some_and(|log| it.first.max(log.log_start.get()) < log.end.get().min(it.last + 1))
+    };
+    for damage in &mut partition.damage {
+        if damage.state() == DamageState::NoIntactCopy && damage.offsets.iter().any(is_uploaded) {
+            damage.backup = image.last_backup().map(|it| it.id.to_string());
+        }
+    }
+    partition
+}
+
 /// The worst first, and otherwise in the order of their topics.
 pub(super) fn sort_by_severity(partitions: &mut [proto::DamagedPartition]) {
     partitions.sort_by_key(|it| Reverse(it.damage.iter().map(|it| it.state).max()));
@@ -81,7 +100,9 @@ pub(super) fn sort_by_severity(partitions: &mut [proto::DamagedPartition]) {
 pub(crate) fn damaged_partitions(image: &Image) -> Vec<proto::DamagedPartition> {
     let damaged = partitions(image).filter(|(_, _, partition)| !partition.damaged.is_empty());
     let mut damaged: Vec<_> = damaged
-        .map(|(topic, id, partition)| describe_partition(&topic.name, id, partition))
+        .map(|(topic, id, partition)| {
+            with_backup(describe_partition(&topic.name, id, partition), image, id)
+        })
         .collect();
     sort_by_severity(&mut damaged);
     damaged
@@ -151,8 +172,12 @@ impl AdminService {
         }
         let is_alive = |node| image.node(node).is_some_and(|it| !it.fenced);
         let possible_repair = possible_repair(partition, &loss, is_alive);
-        if let Some(confirmed) = &request.confirmed {
-            if *confirmed != loss {
+        if let Some(mut confirmed) = request.confirmed.clone() {
+            // There may be a newer backup by now.
+            for damage in &mut confirmed.damage {
+                damage.backup = None;
+            }
+            if confirmed != loss {
                 return Err(Status::aborted(format!(
                     "{attempt}: the damage has changed meanwhile; repeat the request"
                 )));
@@ -181,7 +206,7 @@ impl AdminService {
             .await?;
         }
         Ok(proto::AcceptLossResponse {
-            loss: Some(loss),
+            loss: Some(with_backup(loss, &image, id)),
             possible_repair,
         })
     }

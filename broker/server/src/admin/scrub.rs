@@ -227,6 +227,7 @@ impl Pass {
             partition: log.id().partition.get(),
             leader: None,
             damage: vec![proto::Damage {
+                backup: None,
                 node: self.node.get(),
                 state: state.into(),
                 offsets,

@@ -9,10 +9,9 @@ use chronik_base::ids::{NodeId, Offset, TopicId, TopicPartition};
 use chronik_coordinator::peers::Peers;
 use chronik_core::log::segment::transaction_index::AbortedTransaction;
 use chronik_core::log::{EpochEntry, LeaderEpochCache, LogPiece, LogSummary, RangeDigest};
-use chronik_core::stream::{
-    MAX_DESCRIBED, PIECE_BYTES, ReplicaManager, ReplicaPeers, ReplicaSummary,
-};
-use chronik_remote::read::{RemoteReadRequest, RemoteReader};
+use chronik_core::metadata::ManifestLocation;
+use chronik_core::stream::{MAX_DESCRIBED, ReplicaManager, ReplicaPeers, ReplicaSummary};
+use chronik_remote::read::RemoteReader;
 use futures::future::BoxFuture;
 use proto::replicas_client::ReplicasClient;
 pub(super) use proto::replicas_server::ReplicasServer;
@@ -26,8 +25,8 @@ mod proto {
 
 /// A piece has at least one batch, whose size is a 32-bit number.
 const MAX_RESPONSE_BYTES: usize = i32::MAX as usize;
-/// The repairs of other partitions wait meanwhile. The download goes on, for the next attempt.
-const STORE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The repairs of other partitions wait meanwhile.
+const STORE_TIMEOUT: Duration = Duration::from_secs(20);
 const INVALID_RESPONSE: &str = "the response is not valid";
 
 /// Answers the other nodes.
@@ -176,28 +175,18 @@ impl ReplicaPeers for OtherCopies {
     fn read_uploaded(
         &self,
         partition: TopicPartition,
+        manifest: ManifestLocation,
         offsets: Range<Offset>,
     ) -> BoxFuture<'_, Result<LogPiece, String>> {
         Box::pin(async move {
             let store = self.store.as_ref().ok_or("this node has no object store")?;
-            let request = RemoteReadRequest {
-                partition,
-                from: offsets.start,
-                upto: offsets.end,
-                local_start: offsets.end,
-                max_bytes: PIECE_BYTES,
-                at_least_one: true,
-                read_committed: false,
-            };
-            let read = timeout(STORE_TIMEOUT, store.read_waiting(&request)).await;
+            let read = timeout(
+                STORE_TIMEOUT,
+                store.read_piece(partition, manifest, offsets),
+            )
+            .await;
             let read = read.map_err(|elapsed| elapsed.to_string())?;
-            let read = read.map_err(|error| error.to_string())?;
-            Ok(LogPiece {
-                batches: read.data.concat().into(),
-                end: read.end.unwrap_or(offsets.start),
-                // The log keeps its own entries, or computes them from the batches.
-                aborted: Vec::new(),
-            })
+            read.map_err(|error| error.to_string())
         })
     }
 }

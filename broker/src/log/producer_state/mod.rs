@@ -5,6 +5,7 @@
 mod check;
 mod failovers;
 mod local_start;
+mod lost_batches;
 mod replay;
 mod reset;
 mod snapshot_file;

@@ -32,9 +32,15 @@ impl LogState {
         for segment in self.segments.iter_mut().filter(|it| it.end() > from) {
             let offsets = segment.base()..segment.end();
             let before = segment.aborted().read(<[_]>::to_vec);
-            let before = before.iter().filter(|it| it.last < from);
+            // The replay has not seen the markers in holes. Only the index knows that they abort.
+            let holes = segment.holes();
+            let is_in_hole = |marker| holes.iter().any(|it| it.offsets.contains(&marker));
+            let before = (before.iter()).filter(|it| it.last < from || is_in_hole(it.last));
             let found = aborted.iter().filter(|it| offsets.contains(&it.last));
-            *segment.aborted_mut() = before.chain(found).copied().collect::<TransactionIndex>();
+            let mut entries: Vec<_> = before.chain(found).copied().collect();
+            entries.sort_by_key(|it| it.last);
+            entries.dedup_by_key(|it| it.last);
+            *segment.aborted_mut() = entries.into_iter().collect::<TransactionIndex>();
         }
         self.may_have_aborted |= !aborted.is_empty();
         self.producers = producers;

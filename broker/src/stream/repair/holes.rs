@@ -10,7 +10,7 @@ use chronik_base::ids::{NodeId, Offset, TopicPartition};
 use chronik_base::io::rate_limited_log::RateLimitedLog;
 use tokio::time::{Instant, sleep};
 
-use super::sources::{Source, first_lacking, segments_to_replace, source_of};
+use super::sources::{Place, Source, compacted_end, first_lacking, segments_to_replace, source_of};
 use super::{PIECE_BYTES, Repairs, is_available, on_disk};
 use crate::log::segment::Hole;
 use crate::log::{LogPiece, LogSummary, SegmentHoles, SegmentRewrite};
@@ -127,7 +127,6 @@ impl Repairs {
         if log.is_unrepairable() {
             on_disk(partition, |it| Ok(it.log().survey_holes_that_are_gone()?)).await?;
         }
-        let is_damaged = |segment: &SegmentHoles| segment.is_unlinked || !segment.holes.is_empty();
         if !log.segment_holes().iter().any(is_damaged) {
             return replay(partition).await;
         }
@@ -156,14 +155,13 @@ impl Repairs {
             .filter(|it| it.is_loss_accepted && may_give_up);
         let answers = summaries.into_iter().map(|((_, node), it)| (node, it));
         let is_complete = has_all_answers || accepted.is_some();
-        let mut sources = Source::replicas(&own, registration, answers.collect(), is_complete);
+        let sources = Source::replicas(&own, registration, answers.collect(), is_complete);
         let is_compacted = log.config().cleanup_policy.compact
             || own.cleaned_end > Offset::FIRST
             || sources.iter().any(|it| it.log.cleaned_end > Offset::FIRST);
-        let uses_store =
-            self.peers.has_store() && !is_compacted && !(is_store_lost && accepted.is_some());
+        let uses_store = self.peers.has_store() && !(is_store_lost && accepted.is_some());
         let remote = image.remote_log(&id).filter(|_| uses_store);
-        sources.extend(remote.map(|remote| Source::store(&own, remote)));
+        let store = remote.and_then(|remote| Source::store(&own, remote, is_compacted));
         let mut repair = Repair {
             repairs: self,
             partition,
@@ -176,24 +174,17 @@ impl Repairs {
                 .unwrap_or_default(),
         };
         let segments = log.segment_holes();
-        for (at, segment) in segments.iter().enumerate().filter(|it| is_damaged(it.1)) {
-            repair.prefer_source_of(segment);
-            let repaired = match repair.patch(segment).await {
-                Ok(false) => repair.replace(&segments, at, false).await,
-                patched => patched,
-            };
-            let is_repaired = match repaired {
-                // Only now, because the search costs traffic.
-                Err(RepairError::Local(_))
-                    if repair.prefer_other_history(segment, registration).await? =>
-                {
-                    repair.replace(&segments, at, true).await?
-                }
-                repaired => repaired?,
-            };
-            if is_repaired {
-                return Ok(true);
+        let is_repaired = match store {
+            Some(store) if is_compacted => {
+                Box::pin(repair.fill_compacted(&segments, registration, store)).await?
             }
+            store => {
+                repair.sources.extend(store);
+                repair.fill(&segments, registration).await?
+            }
+        };
+        if is_repaired {
+            return Ok(true);
         }
         let lacking = segments
             .iter()
@@ -223,6 +214,10 @@ impl Repairs {
     }
 }
 
+fn is_damaged(segment: &SegmentHoles) -> bool {
+    segment.is_unlinked || !segment.holes.is_empty()
+}
+
 async fn replay(partition: &Arc<Partition>) -> Result<bool, RepairError> {
     let is_needed = partition.log().damage().needs_replay;
     if is_needed {
@@ -232,6 +227,93 @@ async fn replay(partition: &Arc<Partition>) -> Result<bool, RepairError> {
 }
 
 impl Repair<'_> {
+    /// Repairs the first segment for which that is possible. Returns whether there was one.
+    async fn fill(
+        &mut self,
+        segments: &[SegmentHoles],
+        registration: &PartitionRegistration,
+    ) -> Result<bool, RepairError> {
+        for (at, segment) in segments.iter().enumerate().filter(|it| is_damaged(it.1)) {
+            self.prefer_source_of(segment);
+            let repaired = match self.patch(segment).await {
+                Ok(false) => self.replace(segments, at, false).await,
+                patched => patched,
+            };
+            let is_repaired = match repaired {
+                // Only now, because the search costs traffic.
+                Err(RepairError::Local(_))
+                    if self.prefer_other_history(segment, registration).await? =>
+                {
+                    self.replace(segments, at, true).await?
+                }
+                repaired => repaired?,
+            };
+            if is_repaired {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Like `fill`, for a compacted log with a copy in the store. That copy is used only if the replicas
+    /// can't help, and then for all that it has, so that it is not mixed with theirs.
+    async fn fill_compacted(
+        &mut self,
+        segments: &[SegmentHoles],
+        registration: &PartitionRegistration,
+        store: Source,
+    ) -> Result<bool, RepairError> {
+        let accepted = std::mem::take(&mut self.accepted);
+        if Box::pin(self.fill(segments, registration)).await? {
+            return Ok(true);
+        }
+        self.accepted = accepted;
+        // Otherwise this log may have purged a tombstone that the store never got.
+        let compacted_end = compacted_end(&self.own);
+        let has_all_tombstones = store.end() >= compacted_end;
+        self.sources.insert(0, store);
+        // A copy of the hole's size is as compacted as this log. Each retry would download the same.
+        let may_patch = has_all_tombstones || !self.partition.log().is_unrepairable();
+        for (at, segment) in segments.iter().enumerate().filter(|it| is_damaged(it.1)) {
+            if may_patch && self.patch(segment).await? {
+                return Ok(true);
+            }
+            let is_later = |it: &&SegmentHoles| it.offsets.start < compacted_end;
+            let later = segments[at + 1..].iter().take_while(is_later);
+            let needed: Vec<_> = std::iter::once(segment).chain(later).collect();
+            if has_all_tombstones && needed.iter().all(|it| self.is_complete(it)) {
+                let offsets = segment.offsets.start..needed[needed.len() - 1].offsets.end;
+                self.sources[0].log.purged_end = self.last_gap_end(offsets).await?;
+                return self.replace(segments, at, false).await;
+            }
+        }
+        if has_all_tombstones {
+            return Ok(false);
+        }
+        self.sources.remove(0);
+        Box::pin(self.fill(segments, registration)).await
+    }
+
+    /// How far the first source lacks records within these offsets, which may have been tombstones.
+    async fn last_gap_end(&self, offsets: Range<Offset>) -> Result<Offset, RepairError> {
+        let source = &self.sources[0];
+        let (mut next, end) = (
+            offsets.start.max(source.start()),
+            offsets.end.min(source.end()),
+        );
+        let mut gap_end = Offset::FIRST;
+        while next < end {
+            let piece = self.copy(source, next..end).await?;
+            (gap_end, next) = (piece.last_gap_end(next).unwrap_or(gap_end), piece.end);
+        }
+        Ok(gap_end)
+    }
+
+    /// Whether all that a segment lacks has a source, or may be given up.
+    fn is_complete(&self, segment: &SegmentHoles) -> bool {
+        segment.holes.iter().all(|it| self.lacking(it).is_none())
+    }
+
     /// Puts a source first that has all that a segment lacks.
     fn prefer_source_of(&mut self, segment: &SegmentHoles) {
         let has_all = |source: &Source| {
@@ -266,7 +348,9 @@ impl Repair<'_> {
     ) -> Result<bool, RepairError> {
         let offsets = segment.offsets.start.max(self.local_start)..segment.offsets.end;
         let has_all = |source: &Source| {
-            source.node.is_some_and(|it| registration.is_eligible(it.0))
+            source
+                .node()
+                .is_some_and(|it| registration.is_eligible(it.0))
                 && source.intact_until(offsets.start) >= Some(offsets.end)
         };
         let is_leader = registration.leader == Some(self.repairs.manager.node);
@@ -373,12 +457,7 @@ impl Repair<'_> {
         at: usize,
         is_own_wrong: bool,
     ) -> Result<bool, RepairError> {
-        let is_complete = |at: usize| {
-            segments[at]
-                .holes
-                .iter()
-                .all(|it| self.lacking(it).is_none())
-        };
+        let is_complete = |at: usize| self.is_complete(&segments[at]);
         if !is_complete(at) {
             return Ok(false);
         }
@@ -427,7 +506,7 @@ impl Repair<'_> {
             rewrite = match (source, hole) {
                 (Some((source, until)), _) => {
                     let piece = self.copy(source, start..until.min(end)).await?;
-                    if !used.iter().any(|it| it.node == source.node) {
+                    if !used.iter().any(|it| it.place == source.place) {
                         used.push(source);
                     }
                     self.write(rewrite, move |_, it| Ok(it.add_copy(&piece)?))
@@ -469,26 +548,30 @@ impl Repair<'_> {
     /// Reads the beginning of these offsets from a source.
     async fn copy(&self, source: &Source, offsets: Range<Offset>) -> Result<LogPiece, RepairError> {
         let (peers, id) = (&self.repairs.peers, self.partition.id());
-        let (read, name) = match source.node {
-            Some((node, _)) => (
+        let (read, name) = match source.place {
+            Place::Node(node, _) => (
                 peers.read_piece(node, id, offsets.start),
                 format!("node {node}"),
             ),
-            None => (
-                peers.read_uploaded(id, offsets.clone()),
+            Place::Store(manifest) => (
+                peers.read_uploaded(id, manifest, offsets.clone()),
                 "the object store".to_owned(),
             ),
         };
         let failed = |why: &str| {
             let text = format!("reading from {name}: {why}");
-            match source.node {
-                Some(_) => RepairError::Source(text),
-                None => RepairError::Store(text),
+            match source.place {
+                Place::Node(..) => RepairError::Source(text),
+                Place::Store(_) => RepairError::Store(text),
             }
         };
         let read = read.await;
         let mut piece = read.map_err(|why| failed(&why))?;
-        if piece.end <= offsets.start || !piece.has_epochs(&source.log.epochs, offsets.clone()) {
+        let has_epochs =
+            source.has_own_epochs || piece.has_epochs(&source.log.epochs, offsets.clone());
+        // A replica with such a batch may have the right history (`prefer_other_history`).
+        let ends_elsewhere = source.node().is_none() && piece.has_batch_across(offsets.end);
+        if piece.end <= offsets.start || !has_epochs || ends_elsewhere {
             return Err(failed("it has other records"));
         }
         piece.end = piece.end.min(offsets.end);
@@ -503,7 +586,7 @@ impl Repair<'_> {
         is_whole: bool,
     ) -> Result<(), RepairError> {
         let id = self.partition.id();
-        let replicas = || sources.iter().filter_map(|it| Some((it.node?, &it.log)));
+        let replicas = || sources.iter().filter_map(|it| Some((it.node()?, &it.log)));
         let wanted = replicas().map(|((node, _), _)| (node, vec![id])).collect();
         let summaries = self.repairs.describe(wanted).await;
         for ((node, broker_epoch), before) in replicas() {

@@ -25,7 +25,7 @@ use tokio::time::timeout;
 
 use super::{Partition, PartitionError, ReplicaManager};
 use crate::log::{LogError, LogPiece, LogSummary, RangeDigest};
-use crate::metadata::{Image, MetadataPlane, PartitionRegistration};
+use crate::metadata::{Image, ManifestLocation, MetadataPlane, PartitionRegistration};
 
 /// The most partitions of one call to `describe`.
 pub const MAX_DESCRIBED: usize = 1000;
@@ -70,10 +70,11 @@ pub trait ReplicaPeers: Send + Sync + 'static {
     /// Whether this node can read the object store.
     fn has_store(&self) -> bool;
 
-    /// Reads the beginning of these offsets from the object store.
+    /// Reads the beginning of these offsets from the object store, as this manifest has them.
     fn read_uploaded(
         &self,
         partition: TopicPartition,
+        manifest: ManifestLocation,
         offsets: Range<Offset>,
     ) -> BoxFuture<'_, Result<LogPiece, String>>;
 }

@@ -6,16 +6,24 @@ use chronik_base::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
 
 use super::ReplicaSummary;
 use crate::log::{LogSummary, SegmentHoles};
-use crate::metadata::{PartitionRegistration, RemoteLog};
+use crate::metadata::{ManifestLocation, PartitionRegistration, RemoteLog};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Place {
+    /// A node, and its registration.
+    Node(NodeId, BrokerEpoch),
+    Store(ManifestLocation),
+}
 
 /// Another copy of a log, and what it has of this one's records.
 #[derive(Debug)]
 pub(super) struct Source {
-    /// The node, and its registration. `None` is the object store.
-    pub(super) node: Option<(NodeId, BrokerEpoch)>,
+    pub(super) place: Place,
     pub(super) log: LogSummary,
     /// In order.
     intact: Vec<Range<Offset>>,
+    /// Whether its batches are right even if they lack the epochs in `log`.
+    pub(super) has_own_epochs: bool,
 }
 
 /// Holes that no intact batch of their epoch follows. Recovery counts a hole to the epoch before it if
@@ -84,23 +92,51 @@ impl Source {
                 end = end.min(confirmed_end);
             }
             Self {
-                node: Some((node, summary.broker_epoch)),
+                place: Place::Node(node, summary.broker_epoch),
                 intact: intact_ranges(&log, end),
+                has_own_epochs: false,
                 log,
             }
         };
         others.into_iter().map(source).collect()
     }
 
-    /// The uploaded records of a log that was never compacted. Each batch must have the epoch that the
-    /// own log has for it.
-    pub(super) fn store(own: &LogSummary, remote: &RemoteLog) -> Self {
-        let uploaded = remote.log_start..remote.end;
-        Self {
-            node: None,
-            log: own.clone(),
-            intact: Vec::from_iter(Some(uploaded).filter(|it| !it.is_empty())),
+    /// The uploaded records. The store does not say how far they are compacted: they count as not compacted
+    /// at all, and the caller of [`segments_to_replace`] first looks for what may have been purged.
+    ///
+    /// Each batch must have the epoch that the own log has for it. But the copy of a compacted log does not
+    /// know the epochs of the batches that were gone by then. There the last uploaded epoch is the proof.
+    pub(super) fn store(own: &LogSummary, remote: &RemoteLog, is_compacted: bool) -> Option<Self> {
+        let uploaded = Some(remote.log_start..remote.end).filter(|it| !it.is_empty())?;
+        let last = Offset::new(remote.end.get() - 1);
+        let own_epoch = own.epochs.epoch_at(last).filter(|_| last < own.offsets.end);
+        Some(Self {
+            place: Place::Store(remote.manifest?),
+            log: LogSummary {
+                cleaned_end: Offset::FIRST,
+                purged_end: Offset::FIRST,
+                ..own.clone()
+            },
+            intact: vec![uploaded],
+            has_own_epochs: is_compacted && own_epoch.is_some() && own_epoch == remote.last_epoch,
+        })
+    }
+
+    pub(super) fn node(&self) -> Option<(NodeId, BrokerEpoch)> {
+        match self.place {
+            Place::Node(node, epoch) => Some((node, epoch)),
+            Place::Store(_) => None,
         }
+    }
+
+    /// The first offset that it has.
+    pub(super) fn start(&self) -> Offset {
+        self.intact.first().map_or(Offset::FIRST, |it| it.start)
+    }
+
+    /// The end of what it has.
+    pub(super) fn end(&self) -> Offset {
+        self.intact.last().map_or(Offset::FIRST, |it| it.end)
     }
 
     /// How far it is intact from an offset on. `None` if it lacks that one.
@@ -141,6 +177,11 @@ pub(super) fn first_lacking(sources: &[Source], mut range: Range<Offset>) -> Opt
         .filter(|it| !it.is_empty())
 }
 
+/// From this offset on, a log has all its records.
+pub(super) fn compacted_end(log: &LogSummary) -> Offset {
+    log.cleaned_end.max(log.purged_end)
+}
+
 /// The indexes of the segments to take from `source` as a whole, in that order, so that the one at
 /// `damaged` gets repaired. Empty if the batches of its holes are enough.
 ///
@@ -156,7 +197,7 @@ pub(super) fn segments_to_replace(
     let Some(hole) = segments[damaged].holes.first().map(|it| it.offsets.start) else {
         return Vec::new();
     };
-    let compacted_end = own.cleaned_end.max(own.purged_end);
+    let compacted_end = compacted_end(own);
     let needs_later = hole < compacted_end && source.cleaned_end < compacted_end;
     let needs_earlier = source.purged_end > hole.max(own.cleaned_end);
     let later = (damaged + 1..segments.len()).rev();

@@ -1,5 +1,6 @@
 //! Object storage: backups, restores and tiered topics.
 
+mod accidents;
 mod backups;
 mod console;
 mod drills;

@@ -22,9 +22,10 @@ use crate::log::{
     FetchIsolation, Log, LogConfig, LogManager, LogManagerOptions, LogPiece, LogReadRequest,
     RangeDigest, ReadError, Scrubber,
 };
-use crate::metadata::testing::{Cluster as Metadata, InMemoryMetadata, node};
+use crate::metadata::testing::{Cluster as Metadata, InMemoryMetadata, claim_commands, node};
 use crate::metadata::{
-    AlterPartition, ClusterVersion, Command, MetadataPlane as _, Outcome, PartitionRegistration,
+    AlterPartition, ClusterVersion, Command, ManifestLocation, MetadataPlane as _, ObjectId,
+    Outcome, PartitionRegistration, RemoteChange, RemoteCommit, RemoteLog, Timeline,
 };
 use crate::stream::testing::{FixedSettings, only_dir, stored_batch, wal_dir, wal_options};
 use crate::stream::{Partition, ReplicaManager, ReplicaPeers, ReplicaSummary, repair_replicas};
@@ -49,6 +50,8 @@ impl Clock for TickingClock {
 struct Network {
     nodes: Mutex<BTreeMap<NodeId, Arc<ReplicaManager>>>,
     copied_bytes: AtomicU64,
+    /// The log that has the batches of the object store.
+    store: Mutex<Option<Arc<Log>>>,
 }
 
 impl ReplicaPeers for Network {
@@ -93,15 +96,18 @@ impl ReplicaPeers for Network {
     }
 
     fn has_store(&self) -> bool {
-        false
+        self.store.lock().is_some()
     }
 
     fn read_uploaded(
         &self,
         _: TopicPartition,
-        _: std::ops::Range<Offset>,
+        _: ManifestLocation,
+        offsets: std::ops::Range<Offset>,
     ) -> BoxFuture<'_, Result<LogPiece, String>> {
-        unreachable!("there is no store")
+        let store = self.store.lock().clone().expect("there is a store");
+        let piece = store.read_piece(offsets.start, 250);
+        Box::pin(std::future::ready(piece.map_err(|it| it.to_string())))
     }
 }
 
@@ -319,6 +325,38 @@ impl Cluster {
 
     pub(super) fn append(&self, batches: &[Bytes]) {
         self.append_to(&(0..self.disks.len()).collect::<Vec<_>>(), batches);
+    }
+
+    /// Lets the object store have the batches of another log, up to its present end.
+    pub(super) fn upload(&self, copy: Arc<Log>) {
+        for command in claim_commands() {
+            assert_eq!(self.command(command), Outcome::Done);
+        }
+        let (end, leader_epoch) = (copy.offsets().log_end, self.registration().leader_epoch);
+        let object = ObjectId {
+            timeline: Timeline::FIRST,
+            leader_epoch,
+            sequence: 0,
+            slot: None,
+        };
+        let log = RemoteLog {
+            end,
+            last_epoch: copy.epoch_at(Offset::new(end.get() - 1)),
+            manifest: Some(ManifestLocation {
+                object,
+                position: 0,
+                len: 1,
+            }),
+            ..RemoteLog::EMPTY
+        };
+        let previous = None;
+        let outcome = self.command(Command::CommitRemoteLogs(vec![RemoteCommit {
+            partition: self.id,
+            leader_epoch,
+            change: RemoteChange::Upload { previous, log },
+        }]));
+        assert_eq!(outcome, Outcome::Partitions(vec![Ok(())]));
+        *self.network.store.lock() = Some(copy);
     }
 
     pub(super) fn compact(&self, at: usize) {

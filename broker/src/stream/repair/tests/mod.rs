@@ -3,7 +3,9 @@
 mod cluster;
 mod crashes;
 mod elections;
+mod losses;
 mod random;
+mod store;
 
 use std::path::{Path, PathBuf};
 

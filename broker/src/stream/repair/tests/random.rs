@@ -12,7 +12,7 @@ use super::*;
 use crate::log::files::{offset_of, read_small};
 
 /// Keyed records, tombstones, and transactions that overlap. None is left open.
-fn random_batches(rng: &Rng, sequences: &mut [i32; 2], counter: &mut u32) -> Vec<Bytes> {
+pub(super) fn random_batches(rng: &Rng, sequences: &mut [i32; 2], counter: &mut u32) -> Vec<Bytes> {
     let (mut batches, mut is_open) = (Vec::new(), [false; 2]);
     let result = || [TransactionResult::Abort, TransactionResult::Commit][rng.below(2) as usize];
     for _ in 0..5 + rng.below(20) {
@@ -41,7 +41,7 @@ fn random_batches(rng: &Rng, sequences: &mut [i32; 2], counter: &mut u32) -> Vec
     batches
 }
 
-fn table(records: &[Record]) -> BTreeMap<&[u8], &[u8]> {
+pub(super) fn table(records: &[Record]) -> BTreeMap<&[u8], &[u8]> {
     let mut table = BTreeMap::new();
     for record in records {
         match &record.value {

@@ -1,0 +1,137 @@
+//! Losses that are accepted among transactions. A new replica must read from the batches what the damaged
+//! one knew.
+
+use chronik_base::io::rng::Rng;
+use chronik_base::testing::short_or_long;
+
+use super::random::random_batches;
+use super::*;
+
+fn in_transaction(producer: i64, sequence: i32) -> Bytes {
+    let batch = BatchBuilder::new(Compression::None);
+    let batch = batch.transactional(ProducerId::new(producer), ProducerEpoch::FIRST, sequence);
+    batch.record(1000, None, Some(&[0; 32])).build()
+}
+
+async fn accept_loss(cluster: &Cluster) {
+    let nodes = cluster.disks.len();
+    (0..nodes).for_each(|at| cluster.scrub(at));
+    let is_known = |it: &Cluster| {
+        let damaged = it.registration().damaged;
+        damaged.len() == nodes && damaged.iter().all(|it| it.damage.is_unrepairable)
+    };
+    cluster.until("report", is_known).await;
+    cluster.command(Command::AcceptLoss(cluster.id, None));
+    cluster.until("repair", Cluster::is_intact).await;
+}
+
+/// A new replica that has copied the log of a node.
+async fn moved(cluster: &Cluster, at: usize) -> Cluster {
+    let new = Cluster::start(1, plain()).await;
+    let (source, log) = (cluster.log(at), new.log(0));
+    while log.offsets().log_end < source.offsets().log_end {
+        let end = log.offsets().log_end;
+        let piece = source.read_piece(end, 1).expect("it is intact");
+        (log.append_as_follower(end, piece.batches, Admission::unbounded())).expect("appended");
+    }
+    new.logs(0).wal().sync_all().expect("synced");
+    new
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_22_a_lost_commit_marker_is_written_again_on_each_replica() {
+    let [abort, commit] = [TransactionResult::Abort, TransactionResult::Commit];
+    let next_aborts = vec![in_transaction(7, 1), marker(7, abort)];
+    for (nodes, later) in [(1, Vec::new()), (3, Vec::new()), (3, next_aborts)] {
+        let cluster = Cluster::start(nodes, plain()).await;
+        // The offset has room for one marker, and the transaction of producer 6 ends later.
+        let first = [
+            in_transaction(6, 0),
+            in_transaction(7, 0),
+            marker(7, commit),
+        ];
+        cluster.append(&first);
+        cluster.append(&[marker(6, commit)]);
+        cluster.append(&later);
+        (0..nodes).for_each(|at| flip(&cluster, at, 2, 70, 0));
+        accept_loss(&cluster).await;
+        for at in 0..nodes {
+            let new = moved(&cluster, at).await;
+            assert_eq!(offsets(&new, 0, 0).0, [0, 1], "node {at} of {nodes}");
+            let offsets = new.log(0).offsets();
+            assert_eq!(offsets.last_stable, offsets.log_end);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_22_no_marker_is_guessed_for_a_transaction_that_is_open() {
+    let cluster = Cluster::start(1, plain()).await;
+    cluster.append(&[in_transaction(7, 0), in_transaction(7, 1)]);
+    cluster.append(&numbered(2..3));
+    flip(&cluster, 0, 1, 70, 0);
+    accept_loss(&cluster).await;
+    let new = moved(&cluster, 0).await;
+    assert_eq!(offsets(&new, 0, 0).0, [0; 0]);
+    assert_eq!(new.log(0).producers()[0].last_sequence, 1);
+    new.append(&[marker(7, TransactionResult::Abort)]);
+    assert_eq!(offsets(&new, 0, 0).0, [2]);
+}
+
+async fn run_seed(seed: u64) {
+    let rng = Rng::seeded(seed);
+    let mut cluster = Cluster::start(1, plain()).await;
+    let (mut sequences, mut counter) = ([0; 2], 0);
+    for _ in 0..3 {
+        cluster.append(&random_batches(&rng, &mut sequences, &mut counter));
+        if rng.below(2) == 0 {
+            cluster.logs(0).close().expect("checkpointed");
+        }
+    }
+    let mut expected = cluster.consume(0, 0).0;
+    let last_sequences = |it: &Cluster| {
+        let producers = it.log(0).producers().into_iter();
+        let sequences = producers.map(|it| (it.producer_id, it.last_sequence));
+        sequences.collect::<Vec<_>>()
+    };
+    let sequences = last_sequences(&cluster);
+    if rng.below(2) == 0 {
+        cluster.stop(0, Stop::Clean);
+        cluster.restart(0);
+    }
+    let segments = cluster.segments(0);
+    for _ in 0..=rng.below(4) {
+        let (path, length) = &segments[rng.below(segments.len() as u64) as usize];
+        let position = rng.below(*length - 30);
+        let end = (position + 30 + rng.below(2) * rng.below(400)).min(*length);
+        cluster.damage(0, path, &Damage::Zero(position..end));
+    }
+    cluster.scrub(0);
+    let is_lost = |it: &Cluster| it.log(0).is_unrepairable();
+    cluster.until("verdict", is_lost).await;
+    let holes = cluster.log(0).damage().ranges;
+    expected.retain(|record| {
+        !holes
+            .iter()
+            .any(|it| it.contains(&Offset::new(record.offset)))
+    });
+    accept_loss(&cluster).await;
+    let new = moved(&cluster, 0).await;
+    for replica in [&cluster, &new] {
+        let records = replica.consume(0, 0).0.into_iter().map(|it| it.offset);
+        let expected: Vec<_> = expected.iter().map(|it| it.offset).collect();
+        assert_eq!(
+            records.collect::<Vec<_>>(),
+            expected,
+            "seed {seed}: {holes:?}"
+        );
+        assert_eq!(last_sequences(replica), sequences, "seed {seed}: {holes:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_22_an_accepted_loss_changes_no_intact_record_in_each_seed() {
+    for seed in 0..short_or_long(100, 3000) {
+        run_seed(seed).await;
+    }
+}
