@@ -63,9 +63,14 @@ pub(super) struct DamageState {
 
 impl Scenario {
     pub(super) fn with_damage(seed: u64) -> Self {
-        let mut rng = SmallRng::seed_from_u64(seed ^ 0xda3a_6ed0);
         let mut scenario = Self::from_seed_v3(seed);
         scenario.draw_replication_options(seed);
+        scenario.add_damage(seed);
+        scenario
+    }
+
+    pub(super) fn add_damage(&mut self, seed: u64) {
+        let (mut rng, scenario) = (SmallRng::seed_from_u64(seed ^ 0xda3a_6ed0), self);
         scenario.min_insync = 2;
         scenario.faults.retain(|fault| *fault != Fault::Wipe);
         scenario
@@ -78,7 +83,6 @@ impl Scenario {
         } else {
             DamagePlan::AllNodes
         });
-        scenario
     }
 
     pub(super) fn damage_settings(&self) -> impl Iterator<Item = (&'static str, String)> {
@@ -221,7 +225,8 @@ pub(super) fn topic_ids(disk: &SimDisk) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 pub(super) fn is_of_partition(path: &Path) -> bool {
-    path.to_string_lossy().contains("/wal/topic-")
+    let path = path.to_string_lossy();
+    path.contains("/wal/") && !path.contains("/wal/__meta") && !path.contains("/wal/__commit")
 }
 
 /// Damage to batches that no other node may damage, or to a file that follows from the batches.

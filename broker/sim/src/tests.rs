@@ -331,9 +331,12 @@ fn plants_by_hand() {
 }
 
 /// The runs by hand have coordinators if `COORDINATORS` is 1, long absences if `ABSENCES` is 1, object
-/// storage if `STORE` is 1, two clusters if `MIRRORS` is 1, and damaged files if `DAMAGE` is 1.
+/// storage if `STORE` is 1, two clusters if `MIRRORS` is 1, and damaged files if `DAMAGE` is 1. The first
+/// and the last can be combined.
 fn selected_scenario() -> ScenarioVersion {
-    if number("COORDINATORS") == Some(1) {
+    if number("COORDINATORS") == Some(1) && number("DAMAGE") == Some(1) {
+        Scenario::with_damaged_transactions
+    } else if number("COORDINATORS") == Some(1) {
         Scenario::with_coordinators
     } else if number("ABSENCES") == Some(1) {
         Scenario::with_absences

@@ -7,11 +7,13 @@
 //! - `producer`, `reader` and `member`: the load
 //! - `share`: the share group that a third of the runs have
 //! - `faults`: faults that aim at coordinators
+//! - `damage`: runs in which files are damaged, too
 //! - `records`: the coordinators' records, as the checker reads them
 //! - `checker`: the rules that must hold
 
 mod checker;
 mod client;
+mod damage;
 mod faults;
 mod member;
 pub(super) mod plan;
@@ -37,6 +39,7 @@ use self::client::{Client, CoordinatorType};
 use self::plan::{CoordinatorPlan, GROUP, TOPIC};
 use self::producer::TransactionalProducer;
 use super::cluster::Cluster;
+use super::damage::wait_until_repaired;
 use super::nemesis::Nemesis;
 use super::scenario::{CleanupPolicy, TopicPlan};
 use super::trace::note;
@@ -151,6 +154,11 @@ impl Workload {
         clients.shutdown().await;
         self.faults_ended.cancel();
         wait_for_recovery(cluster, &nemesis).await?;
+        if cluster.env.scenario.damage.is_some() {
+            wait_until_repaired(cluster).await?;
+            self.wait_for_transactions().await?;
+            self.lose_markers(&nemesis).await?;
+        }
         let partitions = cluster.partitions_of_topic(TOPIC).len();
         let unowned = || self.history.lock().owners.unowned_partition(partitions);
         wait_until_resolved(STEP_TIMEOUT, unowned).await?;

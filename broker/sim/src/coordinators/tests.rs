@@ -56,3 +56,20 @@ fn planted_bugs_of_share_groups_are_found() {
         assert_found(bug, Scenario::with_coordinators, sequence);
     }
 }
+
+#[test]
+fn transactions_keep_their_outcomes_when_files_are_damaged_and_markers_lost() {
+    let mut counts = EventCounts::default();
+    for seed in 0..short_or_long(4, 100) {
+        counts += assert_holds(seed, Scenario::with_damaged_transactions).counts;
+    }
+    for event in ["damaged files", "lost markers", "accepted losses"] {
+        assert!(counts.get(event) > 0, "no {event} in: {counts}");
+    }
+}
+
+#[test]
+fn a_commit_marker_that_is_given_up_is_found() {
+    let bug = PlantedBug::CommitMarkerGivenUp;
+    assert_found(bug, Scenario::with_damaged_transactions, None);
+}
