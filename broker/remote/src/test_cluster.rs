@@ -24,11 +24,12 @@ use crate::ownership::{Ownership, OwnershipOptions, TimelineObject};
 use crate::test_leader::{LeaderSetup, TestLeader, local, pass};
 use crate::upload::Uploader;
 
-/// A backup each 10 s, and a check each minute.
+/// A backup each 10 s, and a check each minute, which reads all objects.
 pub(crate) const QUICK: BackupOptions = BackupOptions {
     interval: Duration::from_secs(10),
     retention: Duration::from_mins(3),
     deletion_interval: Duration::from_mins(1),
+    check_slices: 1,
     timeout: Duration::from_secs(10),
     retry_delay: Duration::from_secs(1),
     ..OPTIONS

@@ -70,7 +70,8 @@ impl BackupOptions {
             retention: config.retention,
             deletion_interval: config.deletion_interval,
             check_bytes: config.check_bytes,
-            check_slices: 24,
+            // A week, at the default of one check an hour.
+            check_slices: 7 * 24,
             timeout: config.interval.max(Duration::from_mins(1)),
             offline_timeout: Duration::from_secs(20),
             poll_interval: Duration::from_millis(200),

@@ -103,17 +103,12 @@ impl Progress {
         let checked = self.checked.as_ref().map(|it| &it.backup.image);
         // A quarter of the budget is for the earlier backups.
         let reserve = context.options.check_bytes / 8;
-        // A backup that fits the half for the slice is read whole. This budget limits only the requests.
-        let check_bytes = context.options.check_bytes;
-        let fits = slice.is_some() && bytes <= check_bytes / 2;
-        let mut whole = Budget::new(if fits { check_bytes } else { 0 });
         let (budget, unread) = (&mut self.budget, &self.unread);
         let mut downloads = |partition: TopicPartition, object: &ObjectEntry| {
             let checked = checked.and_then(|image| manifest_of(image, partition));
             known.contains_key(&(partition, object.id))
                 || unread.get(&partition) == Some(&object.id)
                 || slice.is_some_and(|it| it.has(partition, object.id))
-                || whole.take(object, 0)
                 || (Some(object.id) > checked && budget.take(object, reserve))
         };
         let mut scan = Scan::default();

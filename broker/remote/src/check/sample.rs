@@ -40,7 +40,7 @@ impl Budget {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Slice {
     start: u32,
-    width: u32,
+    width: u64,
 }
 
 impl Slice {
@@ -50,17 +50,17 @@ impl Slice {
         let slices = total_bytes
             .checked_div(options.check_bytes / 2)?
             .saturating_add(1)
-            .max(options.check_slices.max(2));
+            .max(options.check_slices);
         let width = (1_u64 << 32).div_ceil(slices);
         Some(Self {
             start: number.wrapping_mul(width) as u32,
-            width: width as u32,
+            width,
         })
     }
 
     pub(super) fn next(self, total_bytes: u64, options: &BackupOptions) -> Option<Self> {
         Some(Self {
-            start: self.start.wrapping_add(self.width),
+            start: self.start.wrapping_add(self.width as u32),
             ..Self::numbered(0, total_bytes, options)?
         })
     }
@@ -68,7 +68,7 @@ impl Slice {
     pub(super) fn has(self, partition: TopicPartition, object: ObjectId) -> bool {
         // The objects of a pack have the same key, so they are read together.
         let place = crc_fast::crc32_iscsi(keys::log_object(partition, object).as_bytes());
-        place.wrapping_sub(self.start) < self.width
+        u64::from(place.wrapping_sub(self.start)) < self.width
     }
 }
 

@@ -229,21 +229,40 @@ async fn rule_25_a_loss_that_no_disk_can_repair_stays_reported_and_the_last_good
 }
 
 #[tokio::test(start_paused = true)]
-async fn rule_25_a_flipped_bit_in_an_old_object_of_a_small_backup_is_found_by_the_next_check() {
-    let (cluster, partition) = start(tiered(10), QUICK).await;
-    assert!(cluster.next_check().await.is_whole());
-    let old = &object_keys(&cluster, &partition).await[..6];
-    for key in old {
-        harm(&cluster, key, Harm::Flip);
+async fn rule_25_an_unchanged_object_is_read_once_in_a_week_of_checks() {
+    let config = chronik_config::BackupConfig {
+        is_enabled: true,
+        interval: QUICK.interval,
+        retention: QUICK.retention,
+        deletion_interval: QUICK.deletion_interval,
+        check_bytes: QUICK.check_bytes,
+    };
+    let options = BackupOptions::new(&config);
+    let (cluster, partition) = start(LeaderSetup::default(), options).await;
+    append(&partition, records(1000), 2000).await;
+    cluster.back_up().await;
+    for _ in 0..2 {
+        cluster.next_check().await;
     }
-    assert_eq!(lost_keys(&cluster.next_check().await), old);
+    let store = &cluster.backups.context().store;
+    let before = store.stats(Operation::Get).bytes;
+    let bytes = cluster.leader.record(&partition).bytes;
+    for _ in 0..24 {
+        assert!(cluster.next_check().await.is_whole());
+    }
+    let read = store.stats(Operation::Get).bytes - before;
+    assert!(read < bytes, "{read} bytes in a day, of {bytes}");
+    for _ in 24..7 * 24 {
+        cluster.next_check().await;
+    }
+    let read = store.stats(Operation::Get).bytes - before;
+    assert!(read >= bytes, "{read} bytes in a week, of {bytes}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn rule_25_a_flipped_bit_in_an_old_object_is_found_within_24_checks() {
-    // Too little to read the backup whole.
+async fn rule_25_a_flipped_bit_in_an_old_object_is_found_when_its_slice_is_read() {
     let options = BackupOptions {
-        check_bytes: 100_000,
+        check_slices: 24,
         ..QUICK
     };
     let (cluster, partition) = start(tiered(10), options).await;
@@ -444,8 +463,6 @@ async fn rule_25_an_earlier_backup_that_needs_an_unreadable_object_is_not_verifi
 async fn rule_25_no_backup_is_verified_while_too_many_objects_of_a_slice_cannot_be_read() {
     let options = BackupOptions {
         check_slices: 2,
-        // Too little to read the backup whole.
-        check_bytes: 600_000,
         ..QUICK
     };
     let (cluster, partition) = start(LeaderSetup::default(), options).await;

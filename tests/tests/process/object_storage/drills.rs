@@ -309,16 +309,19 @@ fn a_topic_from_a_damaged_backup_gets_a_warning_and_leaves_the_next_backup_whole
         ("chronik.backup.interval.ms", "500"),
         ("chronik.backup.deletion.interval.ms", "1000"),
     ];
-    let node = builder(&store, &settings).start();
+    let mut node = builder(&store, &settings).start();
     node.create_topic("t", 1, 1);
     node.produce("t", "a\nb\n");
     let backup = as_operator(&node, "backup now --output json", "").json();
     let name = backup["name"].as_str().expect("a name");
+    // The first check of a controller reads a small backup whole.
+    node.stop();
     for key in store.keys("logs/") {
         let mut bytes = store.read(&key);
         bytes[30] ^= 1;
         store.write(&key, &bytes);
     }
+    node.start();
     wait_until("a check to find the damage", || {
         let status = as_operator(&node, "cluster status --output json", "");
         let status: Value = serde_json::from_str(&status.stdout).expect("JSON");
