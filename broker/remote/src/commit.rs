@@ -9,9 +9,13 @@ use chronik_core::metadata::propose::{CommandError, propose_each};
 use chronik_core::metadata::{
     Command, MAX_REMOTE_COMMITS, MetadataPlane, Refused, RemoteChange, RemoteCommit,
 };
+use chronik_core::stream::Partition;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::context::remote_log;
+use crate::proof::{RecordReason, delete_records};
 
 type Reply = oneshot::Sender<Result<(), Refused>>;
 
@@ -35,8 +39,31 @@ impl Committer {
         }
     }
 
+    /// Like [`Self::commit`], for a change that may delete records for this reason.
+    pub(crate) async fn commit_deleting(
+        &self,
+        partition: &Partition,
+        leader_epoch: LeaderEpoch,
+        change: RemoteChange,
+        reason: RecordReason,
+    ) -> Result<(), Refused> {
+        let remote = remote_log(&self.metadata.image(), partition.id());
+        let commit = self.submit(partition.id(), leader_epoch, change);
+        delete_records(partition, &remote, (change, reason), commit).await
+    }
+
     /// Returns when this node's image shows the outcome, however long that takes.
     pub(crate) async fn commit(
+        &self,
+        partition: TopicPartition,
+        leader_epoch: LeaderEpoch,
+        change: RemoteChange,
+    ) -> Result<(), Refused> {
+        assert_eq!(change, RemoteChange::Recovered, "others need a reason");
+        self.submit(partition, leader_epoch, change).await
+    }
+
+    async fn submit(
         &self,
         partition: TopicPartition,
         leader_epoch: LeaderEpoch,

@@ -13,6 +13,7 @@ pub mod keys;
 pub mod manifest;
 mod memory;
 pub mod ownership;
+mod proof;
 pub mod read;
 pub mod recovery;
 pub mod restore;
@@ -28,4 +29,5 @@ mod testing;
 pub mod upload;
 
 pub use context::RemoteContext;
+pub use proof::DELETION_REASONS;
 pub use service::{Remote, RemoteOptions, RemoteParts};

@@ -1,6 +1,6 @@
 //! Deletes expired backups, and the objects that nothing needs (rule 14 in
-//! `docs/internals/object-storage.md`). Only the controller does this. `plan` decides, and this file lists,
-//! reads and deletes.
+//! `docs/internals/object-storage.md`). Only the controller does this. `plan` decides, [`crate::proof`]
+//! checks that, and this file lists, reads and deletes.
 
 mod plan;
 #[cfg(test)]
@@ -14,23 +14,24 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use chronik_base::ids::{PartitionIndex, TopicId, TopicPartition};
 use chronik_base::io::backoff::Backoff;
-use chronik_core::metadata::{Image, ManifestLocation, MembershipError, ObjectId};
+use chronik_core::metadata::{BackupId, Image, ManifestLocation, MembershipError, ObjectId};
 use futures::TryStreamExt as _;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use plan::{DeletionDecision, Plan};
 
-use crate::backup::{self, BackupError, Backups, NewBackup, while_controller};
+use crate::backup::{self, BackupError, BackupHeader, Backups, NewBackup, while_controller};
 use crate::keys;
 use crate::manifest::{self, ObjectError};
-use crate::ownership::{NotOwner, backup_ids};
+use crate::ownership::NotOwner;
+use crate::proof::{Garbage, ObjectReason, References, Unproven, delete_objects};
 use crate::store::{DELETE_BATCH, ErrorKind, Store, StoreError};
 
 /// After so many batches in a row have failed, a round ends.
 const MAX_FAILED_BATCHES: u32 = 20;
 /// How many manifests are read at the same time.
 const MAX_MANIFESTS: usize = 8;
-/// The most objects that wait for the manifests that decide about them. Each takes 56 bytes.
+/// The most objects that wait for the manifests that decide about them. Each takes 64 bytes.
 const MAX_CANDIDATES: usize = 100_000;
 
 #[derive(Debug, thiserror::Error)]
@@ -45,6 +46,8 @@ enum DeletionError {
     Backup(#[from] BackupError),
     #[error("cannot tell which objects a partition needs: {0}")]
     Manifest(#[from] ObjectError),
+    #[error(transparent)]
+    Unproven(#[from] Unproven),
 }
 
 fn remedy(error: &BackupError) -> &'static str {
@@ -64,7 +67,7 @@ impl DeletionError {
             | Self::Manifest(ObjectError::Store(error)) => error.kind == ErrorKind::Transient,
             Self::NotOwner(reason) => reason.is_undecided(),
             Self::Barrier(_) => true,
-            Self::Backup(_) | Self::Manifest(_) => false,
+            Self::Backup(_) | Self::Manifest(_) | Self::Unproven(_) => false,
         }
     }
 }
@@ -127,12 +130,7 @@ impl Deletion {
         };
         loop {
             self.backups.until_owner().await;
-            let before = self.stats().deleted_objects;
             let error = self.round(&mut named_counts).await.err();
-            let objects = self.stats().deleted_objects - before;
-            if objects > 0 {
-                tracing::info!(objects, "deleted expired objects");
-            }
             if let Some(error) = &error {
                 self.failures.fetch_add(1, Ordering::Relaxed);
                 tracing::warn!(%error, "could not delete all expired objects");
@@ -157,26 +155,26 @@ impl Deletion {
         let header = &new.backup.header;
         context.ownership.check().await?;
 
-        let earlier = backup_ids(store).await?.into_iter();
-        let earlier = earlier.filter(|id| *id < header.id);
-        let (kept, expired): (Vec<_>, Vec<_>) = earlier.partition(|id| header.keeps(*id));
-        let expired: Vec<_> = expired.into_iter().map(keys::backup).collect();
-        for keys in expired.chunks(DELETE_BATCH) {
-            self.delete(keys).await?;
-        }
+        let kept = self.delete_expired_backups(header).await?;
         // The manifests of the source of a restore went their own way after it.
         if kept.iter().any(|id| id.timeline != header.id.timeline) {
             return Ok(());
         }
 
         let mut plan = Plan::new(header.id.timeline, listed_topics, new.image.clone());
-        plan.keep(&new.backup.image);
+        let mut references = References::new(header.id.timeline, new.image.clone());
+        let mut keep = |image: &Image| {
+            plan.keep(image);
+            references.add(image);
+        };
+        keep(&new.backup.image);
         for id in kept {
-            plan.keep(&backup::read(store, id).await?.image);
+            keep(&backup::read(store, id).await?.image);
         }
         let mut sweep = Sweep {
             deletion: self,
             present: &new.image,
+            references: &references,
             known_counts: std::mem::take(named_counts),
             named_counts,
             candidates: Vec::new(),
@@ -185,6 +183,31 @@ impl Deletion {
             first_error: None,
         };
         sweep.run(&plan).await
+    }
+
+    /// Returns the earlier backups that the store still has.
+    async fn delete_expired_backups(
+        &self,
+        newest: &BackupHeader,
+    ) -> Result<Vec<BackupId>, DeletionError> {
+        let listed: Vec<_> = newest.kept.iter().map(|it| it.id).collect();
+        let reason = ObjectReason::BackupExpired {
+            newest: newest.id,
+            kept: &listed,
+        };
+        let (mut kept, mut expired) = (Vec::new(), Vec::new());
+        let mut objects = self.backups.context().store.list(keys::BACKUPS, None);
+        while let Some(object) = objects.try_next().await? {
+            match keys::parse_backup(&object.key).filter(|id| *id < newest.id) {
+                Some(id) if newest.keeps(id) => kept.push(id),
+                Some(_) => expired.push(Garbage::new(object.key, object.size, reason)?),
+                None => {}
+            }
+        }
+        for garbage in expired.chunks(DELETE_BATCH) {
+            self.delete(garbage).await?;
+        }
+        Ok(kept)
     }
 
     /// Waits for a backup whose metadata is newer than this index.
@@ -197,13 +220,13 @@ impl Deletion {
             .expect("`self` keeps the sender alive")
     }
 
-    async fn delete(&self, keys: &[String]) -> Result<(), DeletionError> {
+    async fn delete(&self, garbage: &[Garbage]) -> Result<(), DeletionError> {
         let context = self.backups.context();
         // A round may take long, and another cluster may take the prefix over meanwhile.
         context.ownership.state()?;
-        context.store.delete(keys).await?;
+        delete_objects(&context.store, garbage).await?;
         self.deleted_objects
-            .fetch_add(keys.len() as u64, Ordering::Relaxed);
+            .fetch_add(garbage.len() as u64, Ordering::Relaxed);
         Ok(())
     }
 }
@@ -233,25 +256,31 @@ async fn list_topics(store: &Store) -> Result<BTreeSet<TopicId>, StoreError> {
 struct GarbageCandidates {
     partition: TopicPartition,
     manifest: ManifestLocation,
-    objects: Vec<ObjectId>,
+    /// With their sizes.
+    objects: Vec<(ObjectId, u64)>,
 }
 
 impl GarbageCandidates {
-    /// Leaves only the garbage. Also returns the number of older objects that the manifest names.
-    async fn sift(mut self, store: &Store, present: &Image) -> Result<(Self, usize), ObjectError> {
+    /// Leaves only the garbage. Also returns what the manifests name, and the number of older objects that
+    /// the oldest one names.
+    async fn sift(
+        mut self,
+        store: &Store,
+        present: &Image,
+    ) -> Result<(Self, BTreeSet<ObjectId>, usize), ObjectError> {
         let (partition, oldest) = (self.partition, self.manifest);
-        let named = manifest::load(store, partition, oldest).await?.named();
+        let mut named = manifest::load(store, partition, oldest).await?.named();
         let older = named.range(..oldest.object);
         let older = older.filter(|id| id.slot.is_none()).count();
-        self.objects.retain(|id| !named.contains(id));
+        self.objects.retain(|(id, _)| !named.contains(id));
         // The manifest may have been lost and put back. Those after it then continue an earlier one
         // (rule 26), and may name what it has dropped.
         let newest = present.remote_log(&partition).and_then(|it| it.manifest);
         if let Some(at) = newest.filter(|at| *at != oldest && !self.objects.is_empty()) {
-            let named = manifest::load(store, partition, at).await?.named();
-            self.objects.retain(|id| !named.contains(id));
+            named.extend(manifest::load(store, partition, at).await?.named());
+            self.objects.retain(|(id, _)| !named.contains(id));
         }
-        Ok((self, older))
+        Ok((self, named, older))
     }
 }
 
@@ -259,15 +288,16 @@ impl GarbageCandidates {
 struct Sweep<'a> {
     deletion: &'a Deletion,
     present: &'a Image,
+    references: &'a References,
     /// Those of the last round, and of this one.
     known_counts: NamedCounts,
     named_counts: &'a mut NamedCounts,
     candidates: Vec<GarbageCandidates>,
-    garbage: Vec<String>,
+    garbage: Vec<Garbage>,
     /// In a row.
     failed_batches: u32,
     /// The sweep continues after a failed delete request. It skips a partition whose manifest is missing
-    /// or damaged.
+    /// or damaged, and an object whose reason does not hold.
     first_error: Option<DeletionError>,
 }
 
@@ -278,7 +308,8 @@ impl Sweep<'_> {
         while let Some(object) = objects.try_next().await? {
             if let Some((timeline, pack)) = keys::parse_pack(&object.key) {
                 if !plan.needs_pack(timeline, pack) {
-                    self.discard(object.key).await?;
+                    let reason = ObjectReason::PackUnused(self.references);
+                    self.discard(object.key, object.size, reason).await?;
                 }
                 continue;
             }
@@ -286,13 +317,16 @@ impl Sweep<'_> {
             let Some((partition, id)) = keys::parse_log_object(&object.key) else {
                 continue;
             };
-            match plan.decide(partition, id) {
-                DeletionDecision::Keep => {}
-                DeletionDecision::Delete => self.discard(object.key).await?,
+            let reason = match plan.decide(partition, id) {
+                DeletionDecision::Keep => continue,
+                DeletionDecision::DeleteWithTopic => ObjectReason::TopicDeleted(self.references),
+                DeletionDecision::DeleteOrphan => ObjectReason::FailedUpload(self.references),
                 DeletionDecision::DeleteUnlessNamedBy(manifest) => {
-                    self.defer(partition, manifest, id).await?;
+                    self.defer(partition, manifest, (id, object.size)).await?;
+                    continue;
                 }
-            }
+            };
+            self.discard(object.key, object.size, reason).await?;
         }
         self.decide().await?;
         if !self.garbage.is_empty() {
@@ -301,8 +335,18 @@ impl Sweep<'_> {
         self.first_error.take().map_or(Ok(()), Err)
     }
 
-    async fn discard(&mut self, key: String) -> Result<(), DeletionError> {
-        self.garbage.push(key);
+    async fn discard(
+        &mut self,
+        key: String,
+        bytes: u64,
+        reason: ObjectReason<'_>,
+    ) -> Result<(), DeletionError> {
+        match Garbage::new(key, bytes, reason) {
+            Ok(garbage) => self.garbage.push(garbage),
+            Err(error) => {
+                self.first_error.get_or_insert(error.into());
+            }
+        }
         if self.garbage.len() >= DELETE_BATCH {
             self.delete_garbage().await?;
         }
@@ -326,7 +370,7 @@ impl Sweep<'_> {
         &mut self,
         partition: TopicPartition,
         manifest: ManifestLocation,
-        object: ObjectId,
+        object: (ObjectId, u64),
     ) -> Result<(), DeletionError> {
         let count: usize = self.candidates.iter().map(|it| it.objects.len()).sum();
         let last = self.candidates.last_mut();
@@ -362,7 +406,7 @@ impl Sweep<'_> {
             loads.push(it.sift(store, self.present));
         }
         for sifted in join_all(loads).await {
-            let (it, older) = match sifted {
+            let (it, named, older) = match sifted {
                 Ok(sifted) => sifted,
                 Err(error) if error.is_lost() => {
                     self.first_error.get_or_insert(error.into());
@@ -372,8 +416,14 @@ impl Sweep<'_> {
             };
             self.named_counts
                 .insert(it.partition, (it.manifest.object, older));
-            for object in it.objects {
-                self.discard(keys::log_object(it.partition, object)).await?;
+            let reason = ObjectReason::Replaced {
+                references: self.references,
+                manifest: it.manifest.object,
+                named: &named,
+            };
+            for (object, bytes) in it.objects {
+                let key = keys::log_object(it.partition, object);
+                self.discard(key, bytes, reason).await?;
             }
         }
         Ok(())

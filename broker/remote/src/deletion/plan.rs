@@ -13,7 +13,9 @@ use chronik_core::metadata::{Image, ManifestLocation, ObjectId, PackId, Timeline
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum DeletionDecision {
     Keep,
-    Delete,
+    DeleteWithTopic,
+    /// The object of a failed upload.
+    DeleteOrphan,
     DeleteUnlessNamedBy(ManifestLocation),
 }
 
@@ -106,7 +108,7 @@ impl Plan {
             return DeletionDecision::Keep;
         }
         if self.deleted_topics.contains(&partition.topic) {
-            return DeletionDecision::Delete;
+            return DeletionDecision::DeleteWithTopic;
         }
         let oldest = self.oldest_manifests.get(&partition).copied();
         let present = self.present.remote_log(&partition);
@@ -121,7 +123,7 @@ impl Plan {
             Some(manifest) if object < manifest.object => {
                 DeletionDecision::DeleteUnlessNamedBy(manifest)
             }
-            _ if is_idle && is_fenced => DeletionDecision::Delete,
+            _ if is_idle && is_fenced => DeletionDecision::DeleteOrphan,
             _ => DeletionDecision::Keep,
         }
     }

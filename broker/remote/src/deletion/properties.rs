@@ -16,6 +16,8 @@ use proptest::prelude::*;
 use proptest::sample::Index;
 
 use super::plan::{DeletionDecision, Plan};
+use crate::keys;
+use crate::proof::{Garbage, ObjectReason, References};
 
 const TOPICS: [&str; 3] = [OFFSETS_TOPIC, "a", "b"];
 
@@ -92,7 +94,7 @@ struct Model {
     listed_topics: BTreeSet<TopicId>,
     /// The metadata at the end of the last backup, if that came after the listing.
     present: Option<Arc<Image>>,
-    plans: Vec<Plan>,
+    plans: Vec<(Plan, References)>,
 }
 
 fn take<T>(items: &mut Vec<T>, index: Index) -> Option<T> {
@@ -258,11 +260,13 @@ impl Model {
             }
             Event::Plan => {
                 if let Some(present) = self.present.clone() {
+                    let mut references = References::new(Timeline::FIRST, present.clone());
                     let mut plan = Plan::new(Timeline::FIRST, self.listed_topics.clone(), present);
                     for image in &self.kept {
                         plan.keep(image);
+                        references.add(image);
                     }
-                    self.plans.push(plan);
+                    self.plans.push((plan, references));
                 }
             }
             Event::Sweep(index) => {
@@ -274,15 +278,28 @@ impl Model {
     }
 
     fn sweep(&mut self, plan: usize) {
-        let plan = &self.plans[plan];
-        self.bucket
-            .retain(|&(partition, id)| match plan.decide(partition, id) {
-                DeletionDecision::Keep => true,
-                DeletionDecision::Delete => false,
+        let (plan, references) = &self.plans[plan];
+        self.bucket.retain(|&(partition, id)| {
+            let reason = match plan.decide(partition, id) {
+                DeletionDecision::Keep => return true,
+                DeletionDecision::DeleteWithTopic => ObjectReason::TopicDeleted(references),
+                DeletionDecision::DeleteOrphan => ObjectReason::FailedUpload(references),
                 DeletionDecision::DeleteUnlessNamedBy(at) => {
-                    self.manifests[&(partition, at.object)].contains(&id)
+                    let named = &self.manifests[&(partition, at.object)];
+                    if named.contains(&id) {
+                        return true;
+                    }
+                    ObjectReason::Replaced {
+                        references,
+                        manifest: at.object,
+                        named,
+                    }
                 }
-            });
+            };
+            let proven = Garbage::new(keys::log_object(partition, id), 0, reason);
+            proven.expect("the check agrees with the plan");
+            false
+        });
     }
 
     /// The objects that the kept backups and the present metadata name.
@@ -345,7 +362,7 @@ fn rule_21_the_objects_of_the_source_go_and_those_of_a_later_timeline_stay() {
     assert_eq!(
         [source, own, later].map(decide),
         [
-            DeletionDecision::Delete,
+            DeletionDecision::DeleteOrphan,
             DeletionDecision::Keep,
             DeletionDecision::Keep
         ]

@@ -13,6 +13,7 @@ use super::*;
 use crate::backup::testing::{OPTIONS, TestController};
 use crate::backup::{Backup, BackupOptions};
 use crate::manifest::Manifest;
+use crate::ownership::backup_ids;
 use crate::store::Operation;
 use crate::store::sim::{Change, Faults};
 

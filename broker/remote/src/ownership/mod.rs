@@ -33,6 +33,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
 use crate::keys;
+use crate::proof::{GivenUp, count_given_up};
 use crate::store::{Store, StoreError};
 
 /// The timeline in which a node may upload, remove local segments, back up and delete. Reads need none.
@@ -173,6 +174,8 @@ impl Ownership {
                 let topic = image.tiered_topics().next().unwrap_or_default();
                 return Err(ResetError::Tiered(topic.to_owned()));
             }
+            let (before, after) = (&image, &self.metadata.image());
+            count_given_up(GivenUp::Prefix { before, after });
         }
         Ok(self.check().await?)
     }

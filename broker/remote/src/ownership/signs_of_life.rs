@@ -9,6 +9,7 @@ use chronik_core::metadata::{Capability, Timeline};
 
 use super::{NotOwner, Ownership, list_sorted, timelines};
 use crate::keys;
+use crate::proof::{ObjectReason, delete_proven};
 use crate::store::{DELETE_BATCH, Store, StoreError};
 
 /// The time between two signs, unless backups are more frequent.
@@ -146,6 +147,6 @@ async fn replace(
     *last = Some(sign);
     // More of them would delay the next sign.
     let earlier = earlier.iter().take(DELETE_BATCH);
-    let earlier: Vec<String> = earlier.map(SignOfLife::key).collect();
-    store.delete(&earlier).await
+    let keys = earlier.map(|it| (it.key(), 0));
+    delete_proven(store, keys, ObjectReason::OldSignOfLife(&sign.key())).await
 }

@@ -340,6 +340,7 @@ impl Recovery {
         let (id, has_records) = (partition.id(), log.log_start < log.end);
         if image.skips_lost_manifest(&id) || (!has_records && image.skips_lost_objects(&id)) {
             holes::report(partition, log.log_start..log.end, &error);
+            crate::proof::count_given_up(crate::proof::GivenUp::LostManifest(log));
             Ok(())
         } else if has_records && image.is_being_restored(&id) {
             Err(RecoveryError::LostManifest {

@@ -22,6 +22,7 @@ use super::{RETRY_DELAY, Restore, RestoreError, may_retry};
 use crate::backup::{self, Backup, Problem, Verification, VerifyDepth};
 use crate::keys;
 use crate::ownership::{SignOfLife, TimelineObject, backup_ids, timelines};
+use crate::proof::{ObjectReason, delete_proven};
 use crate::store::{Backend, ErrorKind, Failure, Page, Store, StoreError, StoreOptions};
 
 /// Each is in memory as a whole.
@@ -84,8 +85,9 @@ impl Restore<'_> {
         let mut problems = pass(VerifyDepth::Everything).await?;
         if problems.iter().any(|it| !it.is_missing) {
             // The damage may have happened on the way, or have been repaired since an earlier attempt.
-            let damaged: Vec<String> = problems.into_iter().map(|it| it.key).collect();
-            self.store.delete(&damaged).await?;
+            let damaged = problems.into_iter().map(|it| (it.key, 0));
+            let reserved = self.reserved_timeline(source).await?;
+            delete_proven(self.store, damaged, ObjectReason::DamagedCopy { reserved }).await?;
             problems = pass(VerifyDepth::Everything).await?;
         }
         check_is_kept(source, id, &problems).await?;

@@ -11,6 +11,7 @@ use super::watch::Watcher;
 use super::{RestoreError, newest_timeline};
 use crate::backup::{self, BackupContext};
 use crate::ownership::{NotOwner, TimelineError, TimelineObject};
+use crate::proof::{GivenUp, count_given_up};
 use crate::store::{ErrorKind, Store};
 
 /// What the administrator allows.
@@ -112,6 +113,8 @@ pub async fn reclaim(
                 CommandError::Refused(why) => why.to_string(),
             })
         })?;
+    let (before, after) = (&image, &context.metadata.image());
+    count_given_up(GivenUp::Prefix { before, after });
     Ok(context.ownership.check().await?)
 }
 

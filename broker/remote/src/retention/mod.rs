@@ -20,6 +20,7 @@ use crate::commit::Committer;
 use crate::context::{RemoteContext, remote_log};
 use crate::manifest::{self, ObjectEntry, ObjectError};
 use crate::ownership::NotOwner;
+use crate::proof::RecordReason;
 
 /// The number of manifests that are downloaded at once.
 const MANIFESTS_AT_ONCE: usize = 8;
@@ -136,6 +137,7 @@ struct OldestObject {
 struct Check {
     partition: Arc<Partition>,
     epoch: LeaderEpoch,
+    limits: Limits,
     new_log_start: Option<Offset>,
     oldest: Option<OldestObject>,
 }
@@ -189,7 +191,7 @@ impl Retention {
         while let Some(check) = checks.next().await {
             known.extend(check.oldest.map(|oldest| (check.partition.id(), oldest)));
             if let Some(log_start) = check.new_log_start {
-                commits.push(self.commit(check.partition, check.epoch, log_start));
+                commits.push(self.commit(check, log_start));
             }
         }
         join_all(commits).await;
@@ -227,6 +229,7 @@ impl Retention {
         Check {
             partition,
             epoch,
+            limits,
             new_log_start: (log_start > record.log_start && is_current).then_some(log_start),
             oldest,
         }
@@ -269,18 +272,17 @@ impl Retention {
         Ok(limits.expired_segments(&log.segment_summaries(), log_start, high_watermark))
     }
 
-    async fn commit(&self, partition: Arc<Partition>, epoch: LeaderEpoch, log_start: Offset) {
-        let change = RemoteChange::LogStart(log_start);
-        let outcome = self.committer.commit(partition.id(), epoch, change).await;
-        let (topic, partition) = (partition.topic(), partition.index());
-        match outcome {
-            Ok(()) => {
-                tracing::info!(%topic, %partition, %log_start, "retention has moved the log start");
-            }
-            // The next leader checks again.
-            Err(refused) => {
-                tracing::debug!(%topic, %partition, %refused, "a new log start was refused");
-            }
+    async fn commit(&self, check: Check, log_start: Offset) {
+        let (partition, Limits { ms, bytes }) = (&check.partition, check.limits);
+        let (change, reason) = (
+            RemoteChange::LogStart(log_start),
+            RecordReason::Retention { ms, bytes },
+        );
+        let commit = (self.committer).commit_deleting(partition, check.epoch, change, reason);
+        // The next check, or the next leader, tries again.
+        if let Err(refused) = commit.await {
+            let (topic, partition) = (partition.topic(), partition.index());
+            tracing::debug!(%topic, %partition, %refused, "a new log start was refused");
         }
     }
 }

@@ -29,6 +29,7 @@ use crate::format::{FormatError, Object};
 use crate::keys;
 use crate::manifest::{self, Manifest, Member, ObjectEntry, ObjectError};
 use crate::memory::{MemoryBudget, Reservation};
+use crate::proof::RecordReason;
 use crate::store::{ErrorKind, StoreError};
 
 /// The number of objects of one partition that are sent at once, if there is memory for them.
@@ -166,8 +167,15 @@ impl Job {
         #[cfg(any(test, feature = "testing"))]
         self.run_planted_bug(&change);
         let is_upload = matches!(change, RemoteChange::Upload { .. });
-        let id = self.partition.id();
-        resources.committer.commit(id, self.epoch, change).await?;
+        let reason = match change {
+            RemoteChange::Drop { .. } => RecordReason::UploadsOff {
+                is_backup_enabled: resources.context.is_backup_enabled(),
+            },
+            _ => RecordReason::LeaderLogStart,
+        };
+        let commit =
+            (resources.committer).commit_deleting(&self.partition, self.epoch, change, reason);
+        commit.await?;
         let uploads = &resources.counters.uploads;
         uploads.fetch_add(is_upload.into(), Ordering::Relaxed);
         Ok(summary)

@@ -15,6 +15,7 @@ const REASONS: &[&[&str]] = &[
     // Logs
     chronik_core::log::DELETION_REASONS,
     // The object store
+    chronik_remote::DELETION_REASONS,
     // Groups
 ];
 
