@@ -154,3 +154,27 @@ fn the_scrub_command_finds_and_repairs_damaged_metadata() {
     node.start();
     assert_eq!(node.consume_all(TOPIC), "a\n");
 }
+
+#[test]
+fn copies_that_were_made_of_one_node_after_the_other_start_with_all_their_records() {
+    let mut cluster = start_cluster();
+    let copy_of = |node: &Node| node.data_dir().with_extension("copy");
+    for id in 0..3 {
+        cluster[id].produce(TOPIC, &format!("{id}\n"));
+        cluster[id].stop();
+        let mut copy = std::process::Command::new("cp");
+        copy.arg("-a").arg(cluster[id].data_dir());
+        assert!(copy.arg(copy_of(&cluster[id])).status().unwrap().success());
+        cluster[id].start();
+        cluster.wait_until_in_sync(id, TOPIC);
+    }
+    for id in 0..3 {
+        cluster[id].kill();
+        fs::remove_dir_all(cluster[id].data_dir()).unwrap();
+        fs::rename(copy_of(&cluster[id]), cluster[id].data_dir()).unwrap();
+    }
+    cluster.start_all();
+    assert_eq!(cluster.raft_leader(&[0, 1, 2]), 2);
+    cluster.wait_until_in_sync(2, TOPIC);
+    assert_eq!(cluster[2].consume_all(TOPIC), "a\n0\n1\n2\n");
+}

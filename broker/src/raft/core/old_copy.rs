@@ -1,13 +1,13 @@
-//! Keeps a node whose whole data directory is an old copy out of the first election after a stop of
-//! the cluster, when no leader remembers what it had acknowledged. Its vote could elect a node that
-//! lacks committed entries. Until a node has had a leader, two rules apply:
+//! Keeps a node whose whole data directory is an old copy from electing a node that lacks committed
+//! entries. That could happen after a stop of the cluster, when no leader remembers what the node had
+//! acknowledged. Until a node has had a leader, it heeds two signs:
 //!
 //! - A request for a vote says at which index the receiver has last registered. A node that lacks that
 //!   entry is an old copy, or has crashed while it registered.
-//! - A copy from the node's last run can't be told from a crash. So after a crash a node supports only
-//!   the most complete log of all voters, which it learns from their requests for pre-votes.
+//! - A copy from the node's last run can't be told from a crash.
 //!
-//! The node may be intact and its vote needed, so both rules end after a while.
+//! In both cases a node supports only the most complete log of all voters, which it learns from their
+//! requests for pre-votes. It may be intact and its vote needed, so it waits for them only for a while.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use crate::raft::raft_id::RaftId;
 
 static ABSTENTIONS: RateLimitedLog = RateLimitedLog::new("votes that an old copy does not give");
 
-/// Both rules end this long after the start: 30 s.
+/// A node that lacks its last registration waits this long for all voters, and none waits longer: 30 s.
 const ABSTENTION_TICKS: u64 = 600;
 /// A node that has crashed waits this long for all voters to ask for a vote: 5 s. It waits as long again
 /// after each request of one with a more complete log, which may itself be waiting for the others.
@@ -32,6 +32,7 @@ type LogEnd = (u64, u64);
 #[derive(Debug, Default)]
 pub(super) struct FirstElection {
     has_crashed: bool,
+    lacks_registration: bool,
     /// The logs of the voters that have asked for a vote, and the tick of their last request.
     logs: BTreeMap<u64, (LogEnd, u64)>,
 }
@@ -70,29 +71,36 @@ impl<W> RaftCore<W> {
         if is_vote_request(message) {
             let end = (message.log_term, message.index);
             election.logs.insert(message.from, (end, self.ticks));
+            election.lacks_registration |=
+                message.reject_hint > self.raw.raft.raft_log.last_index();
         }
-        self.lacks_last_registration(message) || self.may_elect_incomplete_log(message)
-    }
-
-    fn lacks_last_registration(&self, message: &Message) -> bool {
-        let lacks = is_vote_request(message)
-            && self.ticks < ABSTENTION_TICKS
-            && message.reject_hint > self.raw.raft.raft_log.last_index();
-        if lacks && let Some(line) = ABSTENTIONS.line() {
+        let lacks_registration = election.lacks_registration;
+        let abstains = self.may_elect_incomplete_log(message);
+        if abstains
+            && lacks_registration
+            && let Some(line) = ABSTENTIONS.line()
+        {
             tracing::warn!(
                 left_out = line.left_out(),
-                "the metadata lacks this node's last registration, so the data directory may be an old copy: leaving \
-                 the election to the other voters for now"
+                "the metadata lacks this node's last registration, so the data directory may be an old copy: for now \
+                 it votes only for the most complete log of all voters"
             );
         }
-        lacks
+        abstains
     }
 
     fn may_elect_incomplete_log(&self, message: &Message) -> bool {
         let raft = &self.raw.raft;
-        let election = self.first_election.as_ref();
-        let Some(election) = election.filter(|it| it.has_crashed && self.ticks < ABSTENTION_TICKS)
+        let Some(election) =
+            (self.first_election.as_ref()).filter(|_| self.ticks < ABSTENTION_TICKS)
         else {
+            return false;
+        };
+        let patience = if election.lacks_registration {
+            ABSTENTION_TICKS
+        } else if election.has_crashed {
+            CRASH_GRACE_TICKS
+        } else {
             return false;
         };
         let candidate = if is_vote_request(message) {
@@ -108,8 +116,8 @@ impl<W> RaftCore<W> {
         let voters = raft.prs().conf().voters().ids();
         let mut others = voters.iter().filter(|id| *id != raft.id);
         others.any(|id| match election.logs.get(&id) {
-            Some(&(end, tick)) => end > candidate && self.ticks < tick + CRASH_GRACE_TICKS,
-            None => self.ticks < CRASH_GRACE_TICKS,
+            Some(&(end, tick)) => end > candidate && self.ticks < tick + patience,
+            None => self.ticks < patience,
         })
     }
 }

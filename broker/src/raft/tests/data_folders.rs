@@ -19,12 +19,12 @@ use crate::raft::storage::RaftWalStorage;
 use crate::raft::{LocalNode, RaftNode};
 
 /// Far longer than anything takes here.
-const TOO_LONG: Duration = Duration::from_secs(20);
+pub(super) const TOO_LONG: Duration = Duration::from_secs(20);
 
-const LATER: NodeId = NodeId::new(7);
+pub(super) const LATER: NodeId = NodeId::new(7);
 
 /// Three initial voters, and a learner that joined later. All of them know the others' roles.
-async fn three_and_a_learner() -> (TestCluster, Vec<Process>, Process) {
+pub(super) async fn three_and_a_learner() -> (TestCluster, Vec<Process>, Process) {
     let (cluster, processes) = three_voters().await;
     let learner = cluster
         .start(TestCluster::node(LATER.get(), 107), SimDisk::new())
@@ -42,7 +42,10 @@ async fn three_and_a_learner() -> (TestCluster, Vec<Process>, Process) {
     (cluster, processes, learner)
 }
 
-async fn start_with_copies(cluster: &TestCluster, copies: &[(LocalNode, SimDisk)]) -> Vec<Process> {
+pub(super) async fn start_with_copies(
+    cluster: &TestCluster,
+    copies: &[(LocalNode, SimDisk)],
+) -> Vec<Process> {
     let starting = copies
         .iter()
         .map(|(local, disk)| cluster.start(local.clone(), disk.kill()));
@@ -53,7 +56,7 @@ async fn start_with_copies(cluster: &TestCluster, copies: &[(LocalNode, SimDisk)
         .collect()
 }
 
-async fn propose(node: &RaftNode, value: &str) {
+pub(super) async fn propose(node: &RaftNode, value: &str) {
     assert_eq!(node.propose(set(value)).await, Ok(Outcome::Done));
 }
 
@@ -199,6 +202,32 @@ async fn an_old_copy_leaves_the_first_election_to_the_other_voters() {
     running[1].node.barrier().await.expect_err("no leader");
     let _complete = start_with_copies(&cluster, &[complete]).await;
     assert!(running[0].node.barrier().await.expect("a leader answers") > index);
+}
+
+#[tokio::test(start_paused = true)]
+async fn copies_that_were_made_in_turn_elect_the_newest_at_once() {
+    for newest in 0..3 {
+        let (mut cluster, mut processes) = three_voters().await;
+        cluster.stops_cleanly = true;
+        processes.rotate_left((newest + 1) % 3);
+        let mut copies = Vec::new();
+        for _ in 0..3 {
+            let process = processes.remove(0);
+            propose(&process.node, "before the copy").await;
+            propose(&process.node, "commits the last").await;
+            let copy = (process.local.clone(), process.kill().await.kill());
+            processes.extend(start_with_copies(&cluster, slice::from_ref(&copy)).await);
+            let registered = register_node(&*processes[2].node, node(copy.0.node.get()), false);
+            registered.await.expect("registered");
+            copies.push(copy);
+        }
+        for process in processes {
+            process.kill().await;
+        }
+        let running = start_with_copies(&cluster, &copies).await;
+        running[0].node.barrier().await.expect("a leader answers");
+        assert_eq!(running[0].node.leader(), Some(NodeId::new(newest as i32)));
+    }
 }
 
 #[tokio::test(start_paused = true)]
