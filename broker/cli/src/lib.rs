@@ -27,6 +27,7 @@ mod output;
 mod produce;
 mod progress;
 mod quota;
+mod recover_quorum;
 pub mod reference;
 mod registry_access;
 mod replica_moves;
@@ -108,6 +109,8 @@ enum Command {
     Dump(dump::DumpArgs),
     /// Check a stopped node's data directory for damage, without changing it
     Verify(verify::VerifyArgs),
+    /// Make a stopped node the only voter, after a majority of the voters is gone for good
+    RecoverQuorum(recover_quorum::RecoverQuorumArgs),
     /// Copy one node's certificate out of a shared directory, and keep the copy up to date (on
     /// Kubernetes, a container beside each node runs this)
     Certificate(certificate::CertificateArgs),
@@ -198,6 +201,7 @@ fn dispatch(Cli { global, command }: Cli) -> Result<(), Failure> {
         Command::Mirror(args) => block_on(Box::pin(mirror::run(args, &global))),
         Command::Dump(args) => dump::run(&args, &global),
         Command::Verify(args) => verify::run(&args, &global),
+        Command::RecoverQuorum(args) => recover_quorum::run(args, &global),
         Command::Certificate(args) => block_on(Box::pin(certificate::run(args))),
         Command::Bench(command) => block_on_client(&global, Box::pin(bench::run(command, &global))),
         Command::Completions(args) => completions::run(&args),

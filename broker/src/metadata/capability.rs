@@ -42,6 +42,9 @@ pub enum Capability {
     /// The owner of a prefix in the object store shows that it runs, and can take the prefix back.
     SignsOfLife,
     TopicRestore,
+
+    /// The nodes keep out the voters that a quorum recovery has given up.
+    QuorumRecovery,
 }
 
 impl Capability {
@@ -67,6 +70,7 @@ impl Capability {
             | Self::SchemaRegistry
             | Self::SignsOfLife
             | Self::TopicRestore => ClusterVersion::INTEGRITY,
+            Self::QuorumRecovery => ClusterVersion::SELF_HEALING,
         }
     }
 }

@@ -21,6 +21,7 @@ use super::endpoints::ListenerEndpoints;
 use super::features::Feature;
 use super::membership::{Member, TargetRole, VotingRole};
 use super::mirror::Mirrors;
+use super::quorum_recovery::QuorumRecovery;
 use super::rebalance::Rebalance;
 use super::remote::RemoteLog;
 use super::restore::Restore;
@@ -78,6 +79,7 @@ pub struct Image {
     pub(super) backup_check: Option<Arc<BackupCheck>>,
     pub(super) restore: Restore,
     pub(super) mirrors: Mirrors,
+    pub(super) quorum_recoveries: Arc<[QuorumRecovery]>,
     /// The members of the Raft group, and those that are joining or leaving.
     pub(super) members: OrdMap<NodeId, Arc<Member>>,
     /// The voters and learners in Raft's configuration. Not part of the encoded snapshot, because
@@ -136,6 +138,7 @@ impl Image {
             backup_check: None,
             restore: Restore::default(),
             mirrors: Mirrors::default(),
+            quorum_recoveries: Arc::default(),
             members: OrdMap::new(),
             voting_roles: OrdMap::new(),
         }

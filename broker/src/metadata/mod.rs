@@ -14,6 +14,7 @@
 //! - [`endpoints`]: the addresses of the nodes for the clients of each listener
 //! - [`features`]: the feature levels, by which clients choose their protocol
 //! - [`membership`] and [`quorum`]: the members of the Raft group
+//! - [`quorum_recovery`]: what remains of the loss of most voters
 //! - [`timeline`], [`remote`] and [`restore`]: backups, the logs in the object store, and the image
 //!   that is made from a backup
 //! - `backup_check`: what the last check of the backups has found
@@ -53,6 +54,7 @@ pub mod placement;
 pub mod propose;
 mod proto;
 pub mod quorum;
+pub mod quorum_recovery;
 pub mod rebalance;
 pub mod remote;
 pub mod replication_quota;
@@ -86,6 +88,7 @@ pub use membership::{
     VotingRole,
 };
 pub use outcome::{Outcome, Refused};
+pub use quorum_recovery::{PartitionRisk, QuorumRecovery, generation_at};
 pub use remote::{
     LeaderRecovery, MAX_REMOTE_COMMITS, ManifestLocation, ObjectId, PackId, PackSlot, RemoteChange,
     RemoteCommit, RemoteLog,

@@ -22,9 +22,9 @@ use super::topology::{ClusterVersion, ConfigResource, Topic};
 
 /// How far leader epochs jump for each timeline. The source went on electing after the backup, and
 /// its clients ignore metadata with an older epoch than they have seen.
-const LEADER_EPOCH_JUMP: i32 = 100_000;
+pub(super) const LEADER_EPOCH_JUMP: i32 = 100_000;
 /// How far the next producer id jumps for each timeline. Producers of the source keep their ids.
-const PRODUCER_ID_JUMP: i64 = 1 << 32;
+pub(super) const PRODUCER_ID_JUMP: i64 = 1 << 32;
 
 /// The cluster that a restore makes.
 #[derive(Debug, Clone)]
@@ -59,7 +59,8 @@ pub enum RestoreCommand {
     SkipLost(TopicId),
     /// Likewise, and also all records of a partition whose manifest is lost.
     SkipLostManifests(TopicId),
-    /// The cluster has created the object of a further timeline, after a restore had taken its prefix.
+    /// The cluster has created the object of a further timeline, after a restore had taken its prefix,
+    /// or after a quorum recovery.
     Reclaim {
         /// The token of the claim that the proposer saw.
         replaces: Uuid,

@@ -22,6 +22,7 @@ use super::codec::{
 use super::image::Image;
 use super::membership::{Member, TargetRole};
 use super::proto;
+use super::quorum_recovery::QuorumRecovery;
 use super::topology::{
     ClusterVersion, Drain, OperatorLease, PartitionRegistration, Reassignment, StopGrant, Topic,
 };
@@ -90,6 +91,11 @@ pub fn encode(image: &Image) -> Vec<u8> {
         rebalance: image.rebalance().map(rebalance_to),
         remote: remote::state_to(image),
         mirrors: mirrors_to(&image.mirrors),
+        quorum_recoveries: image
+            .quorum_recoveries
+            .iter()
+            .map(quorum_recovery_to)
+            .collect(),
         members: image.all_members().map(member_to).collect(),
     };
     snapshot.encode_to_vec()
@@ -115,6 +121,8 @@ pub fn decode(bytes: Bytes) -> Result<Image, DecodeError> {
     image.rebalance = snapshot.rebalance.map(rebalance_from).transpose()?;
     remote::load_state(&mut image, snapshot.remote.unwrap_or_default())?;
     image.mirrors = mirrors_from(snapshot.mirrors.unwrap_or_default())?;
+    let recoveries = snapshot.quorum_recoveries.iter().map(quorum_recovery_from);
+    image.quorum_recoveries = recoveries.collect::<Result<_, _>>()?;
     for node in snapshot.endpoints {
         let endpoints = Arc::new(endpoints_from(node.endpoints)?);
         let id = node.node.try_into()?;
@@ -197,6 +205,28 @@ fn member_from(message: proto::Member) -> Result<Member, DecodeError> {
         directory: directory_from(&message.directory)?,
         address: message.address,
         target,
+    })
+}
+
+fn quorum_recovery_to(recovery: &QuorumRecovery) -> proto::QuorumRecovery {
+    proto::QuorumRecovery {
+        id: directory_to(recovery.id),
+        index: recovery.index,
+        excluded: recovery
+            .excluded
+            .iter()
+            .copied()
+            .map(directory_to)
+            .collect(),
+    }
+}
+
+fn quorum_recovery_from(message: &proto::QuorumRecovery) -> Result<QuorumRecovery, DecodeError> {
+    let excluded = message.excluded.iter().map(|it| directory_from(it));
+    Ok(QuorumRecovery {
+        id: directory_from(&message.id)?,
+        index: message.index,
+        excluded: excluded.collect::<Result<_, _>>()?,
     })
 }
 

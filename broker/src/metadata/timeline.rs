@@ -114,6 +114,9 @@ pub enum ClaimState {
     /// The store has a backup of this timeline that is newer than the metadata was. So the data
     /// directories were rolled back, or another cluster runs on a copy of them.
     Diverged,
+    /// The timeline is from before a quorum recovery, so the lost voters claim it too. The cluster writes
+    /// nothing until it has begun the next one.
+    Inherited,
 }
 
 /// A change of the cluster's claim. Each names the claim that its proposer saw.

@@ -21,6 +21,7 @@ use super::node::RaftNode;
 use super::peers::{LocalNode, MemberId};
 use crate::metadata::{
     ClusterVersion, Command, Image, Member, MetadataPlane as _, Outcome, ProposeError,
+    generation_at,
 };
 
 /// The shortest pause between two rounds of requests.
@@ -117,6 +118,11 @@ pub enum BootstrapError {
     NoPeers(NodeId),
     #[error("no other voter is known that has the metadata")]
     OnlyVoter,
+    #[error(
+        "the cluster was recovered without this node (chronik recover-quorum), so its data directory can't be used \
+         any more: to use this machine again, move its data directories away"
+    )]
+    Excluded,
     /// This node's own Raft driver has stopped.
     #[error("the metadata plane has ended")]
     Ended,
@@ -132,6 +138,8 @@ enum NextStep {
     Wait(String),
     /// Probe again, although all nodes that answer refuse this one.
     Refused(String),
+    /// The quorum recovery at this index has given up this node's data directory.
+    Excluded(u64),
 }
 
 /// Logs what a node is waiting for: the first reason, the first warning, and then one line per
@@ -199,7 +207,7 @@ pub async fn decide(
     let mut id_in_use_since = None;
     let mut log = WaitLog::new(local.node);
     loop {
-        let (next_step, answers) = probe_all(&client, peers, NOT_FORMED).await;
+        let (next_step, answers) = probe_all(&client, peers, 0, NOT_FORMED).await;
         match next_step {
             NextStep::Form => return Ok(BootstrapAction::Form(common_version(&answers))),
             NextStep::Wait(what) => {
@@ -208,6 +216,7 @@ pub async fn decide(
                 log.info(&what);
             }
             NextStep::Refused(what) => log.warn(&what),
+            NextStep::Excluded(_) => return Err(BootstrapError::Excluded),
             NextStep::AskLeader(address) => match client.join(&address, vote).await {
                 Ok(JoinAnswer::Admitted(members)) => return Ok(BootstrapAction::Join(members)),
                 Ok(JoinAnswer::NodeIdInUse {
@@ -290,10 +299,12 @@ pub async fn rejoin(
         } else {
             let all_peers = peers.with_members_of(&image, local.node);
             let client = DiscoveryClient { local, network };
-            let (next_step, answers) = probe_all(&client, &all_peers, WAITING_FOR_MAJORITY).await;
+            let (next_step, answers) =
+                probe_all(&client, &all_peers, image.index(), WAITING_FOR_MAJORITY).await;
             node.known_members.learn_from(answers);
             match next_step {
                 NextStep::Form => log.info("no node knows a leader"),
+                NextStep::Excluded(index) => node.report_exclusion(index),
                 NextStep::Wait(what) => log.info(&what),
                 NextStep::Refused(what) => log.warn(&what),
                 NextStep::AskLeader(address) => match client.join(&address, vote).await {
@@ -313,8 +324,11 @@ pub async fn rejoin(
 /// Asks the leader to take this node back, whose metadata is damaged. Changes nothing here, and never
 /// forms a group. Waits until the other voters have a majority without this node. Meanwhile this node
 /// must answer its peers' probes, and say that it has metadata.
+///
+/// `known_index` is one that the lost metadata had reached, or 0.
 pub async fn recover(
     local: &LocalNode,
+    known_index: u64,
     peers: &BootstrapPeers,
     network: &Arc<dyn Network>,
     rng: &Rng,
@@ -327,9 +341,11 @@ pub async fn recover(
     let mut vote = peers.is_initial_voter(local.node);
     let mut log = WaitLog::new(local.node);
     loop {
-        let (next_step, answers) = probe_all(&client, peers, WAITING_FOR_MAJORITY).await;
+        let (next_step, answers) =
+            probe_all(&client, peers, known_index, WAITING_FOR_MAJORITY).await;
         match next_step {
             NextStep::Form => return Err(BootstrapError::OnlyVoter),
+            NextStep::Excluded(_) => return Err(BootstrapError::Excluded),
             NextStep::Wait(_) if is_only_voter(local.node, peers, &answers) => {
                 return Err(BootstrapError::OnlyVoter);
             }
@@ -388,10 +404,12 @@ fn log_retry(log: &mut WaitLog, answer: Result<JoinAnswer, RequestFailure>, vote
     }
 }
 
-/// Probes all peers once. Returns their answers, too.
+/// Probes all peers once. Returns their answers, too. `known_index` is one that this node's metadata has
+/// reached.
 async fn probe_all(
     client: &DiscoveryClient<'_>,
     peers: &BootstrapPeers,
+    known_index: u64,
     without_cluster: &str,
 ) -> (NextStep, Vec<ProbeAnswer>) {
     let local = client.local.member_id();
@@ -410,9 +428,22 @@ async fn probe_all(
             Err(why) => failures.push(why),
         }
     }
+    let exclusion = failures
+        .iter()
+        .filter_map(RequestFailure::excluded_at)
+        .max();
+    if let Some(index) = exclusion.filter(|it| *it > known_index) {
+        return (NextStep::Excluded(index), answers);
+    }
+    // Voters that a quorum recovery has given up may have a leader of their own.
+    let generations = answers.iter().map(ProbeAnswer::generation);
+    let newest = generations.fold(generation_at(known_index), Ord::max);
+    for answer in answers.iter_mut().filter(|it| it.generation() < newest) {
+        answer.leader = None;
+    }
     let what = match next_step(local, peers, &answers, without_cluster) {
         step if failures.is_empty() => return (step, answers),
-        NextStep::AskLeader(address) => return (NextStep::AskLeader(address), answers),
+        step @ (NextStep::AskLeader(_) | NextStep::Excluded(_)) => return (step, answers),
         // All other initial voters have answered. Seeds may be nodes that do not exist yet.
         NextStep::Form if peers.initial_voters.len() > 1 => return (NextStep::Form, answers),
         // This node may have lost its metadata. No other initial voter can rule that out.

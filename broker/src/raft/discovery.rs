@@ -15,11 +15,11 @@ use super::member_list::MemberList;
 use super::peers;
 use super::peers::peers_client::PeersClient;
 use super::peers::{
-    JoinRequest, LocalNode, MemberId, Peer, PeerRefusal, ProbeRequest, join_response,
+    JoinRequest, LocalNode, MemberId, Peer, PeerRefusal, ProbeRequest, exclusion_in, join_response,
     newest_version_from,
 };
 use super::storage::CatchUp;
-use crate::metadata::{ClusterVersion, Member, TargetRole};
+use crate::metadata::{ClusterVersion, Member, TargetRole, generation_at};
 
 /// A waiting node probes all addresses several times a second.
 static UNEXPECTED_NODES: RateLimitedLog =
@@ -48,6 +48,13 @@ pub(super) struct ProbeAnswer {
     pub(super) voters: Vec<i32>,
     /// The newest cluster version that it understands.
     pub(super) newest_version: ClusterVersion,
+}
+
+impl ProbeAnswer {
+    /// How many quorum recoveries its metadata has had.
+    pub(super) fn generation(&self) -> u64 {
+        generation_at(self.members.as_ref().map_or(0, |it| it.index))
+    }
 }
 
 /// What a leader gives a node that has lost its log.
@@ -106,6 +113,14 @@ impl From<tonic::Status> for RequestError {
 }
 
 impl RequestFailure {
+    /// See [`exclusion_in`].
+    pub(super) fn excluded_at(&self) -> Option<u64> {
+        match &self.source {
+            RequestError::Status(status) => exclusion_in(status),
+            _ => None,
+        }
+    }
+
     /// Whether the node answered that it belongs to another cluster, or does not accept this node's
     /// certificate.
     pub(super) fn is_refusal(&self) -> bool {

@@ -169,6 +169,7 @@ impl Driver {
             DriverInput::Unreachable(node) => core.report_unreachable(node),
             DriverInput::SnapshotSent { to, delivered } => core.report_snapshot(to, delivered),
             DriverInput::PeerDied(node) => core.on_peer_death(node),
+            DriverInput::Excluded(index) => core.on_exclusion(index)?,
             DriverInput::TransferLeadership(to) => core.transfer_leadership(to),
             DriverInput::SilenceOf { node, answer } => drop(answer.send(core.silence_of(node))),
             DriverInput::ForgetProgress { node, answer } => {

@@ -59,6 +59,8 @@ pub(super) enum DriverInput {
     },
     /// This node's process is dead: its connection closed, and it refused a new one.
     PeerDied(NodeId),
+    /// A peer says that the quorum recovery at this index has excluded this node.
+    Excluded(u64),
     TransferLeadership(NodeId),
     /// Asks how long a node has been silent. The answer is `None` if this node does not lead.
     SilenceOf {

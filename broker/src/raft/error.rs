@@ -44,6 +44,20 @@ pub enum RaftError {
         "node {0} was removed from its cluster while it was running; it asks to join again when it is restarted"
     )]
     Removed(NodeId),
+    /// A quorum recovery has given up this node's data directory. The file records that.
+    #[error(
+        "the cluster was recovered without this node (chronik recover-quorum), so its data directory can't be used \
+         any more, and is left as it is. To use this machine again, move its data directories away, and start it with \
+         a node of the recovered cluster among its seeds. Only to give up the recovered cluster instead, stop all its \
+         nodes for good, and delete {0}"
+    )]
+    Excluded(PathBuf),
+    /// The node has registered, and then got the metadata of a quorum recovery. Its replicas may be ahead of
+    /// that, which only a start can deal with.
+    #[error(
+        "the cluster was recovered from the loss of its voters: start this node again to take part"
+    )]
+    QuorumRecovered,
     /// A committed command, or a snapshot, was written by a newer version. Skipping it would make
     /// this node's state differ from the others'.
     #[error("the metadata at index {index} cannot be applied: {source}")]

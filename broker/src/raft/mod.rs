@@ -36,6 +36,7 @@
 //! - `node`: [`RaftNode`], which the rest of the broker holds.
 //! - `peers_service`: the gRPC service that passes peers' requests to it.
 //! - [`bootstrap`]: how a node becomes part of a cluster.
+//! - [`quorum_recovery`]: how a stopped node becomes the only voter.
 //! - `observer`: each applied entry, for the timeline of the web console.
 //! - `probe_dialler`: whether another node's process is alive, for the controller.
 
@@ -53,6 +54,7 @@ pub mod peers;
 mod peers_service;
 mod probe_dialler;
 pub mod proposals;
+pub mod quorum_recovery;
 mod raft_id;
 pub mod stats;
 pub mod storage;

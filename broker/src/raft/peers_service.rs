@@ -21,7 +21,8 @@ use super::peers::{
     Accepted, Envelope, HeartbeatRequest, HeartbeatResponse, JoinRequest, JoinResponse, Leaving,
     LocalNode, MemberId, MessageAssembler, NoLeader, NodeIdInUse, NotLeader, Peer, PeerRefusal,
     ProbeRequest, ProbeResponse, ProposeRequest, ProposeResponse, RaftClosed, RaftFrame,
-    Readmitted, Roster, join_response, newest_version_from, propose_response,
+    Readmitted, Roster, check_lineage, check_not_excluded, join_response, newest_version_from,
+    propose_response,
 };
 use super::proposals::ProposalId;
 use super::raft_id::RaftId;
@@ -87,13 +88,25 @@ impl PeersService {
         Err(Status::failed_precondition(why))
     }
 
+    /// Returns the sender. One that is excluded learns so first, even if it has asked for another process.
+    fn check_envelope(
+        &self,
+        envelope: Option<&Envelope>,
+        certificate: Option<&PeerIdentity>,
+    ) -> Result<MemberId, PeerRefusal> {
+        if let Some((envelope, node)) = envelope.zip(self.node.get()) {
+            check_not_excluded(envelope, &node.image())?;
+        }
+        self.local.check_envelope(envelope, certificate)
+    }
+
     /// Returns the sender, which must be a member.
     fn check_member(
         &self,
         envelope: Option<&Envelope>,
         certificate: Option<&PeerIdentity>,
     ) -> Result<MemberId, Status> {
-        let from = self.local.check_envelope(envelope, certificate)?;
+        let from = self.check_envelope(envelope, certificate)?;
         self.node()?.known_members.check_sender(from)?;
         Ok(from)
     }
@@ -112,7 +125,7 @@ impl Peers for PeersService {
         &self,
         request: Request<ProbeRequest>,
     ) -> Result<Response<ProbeResponse>, Status> {
-        self.local.check_envelope(
+        self.check_envelope(
             request.get_ref().envelope.as_ref(),
             certificate_of(&request).as_ref(),
         )?;
@@ -143,9 +156,7 @@ impl Peers for PeersService {
             newest_version,
             lost_metadata,
         } = request.into_inner();
-        let from = self
-            .local
-            .check_envelope(envelope.as_ref(), certificate.as_ref())?;
+        let from = self.check_envelope(envelope.as_ref(), certificate.as_ref())?;
         if from.node == self.local.node && from.directory != self.local.directory {
             // This process itself has the sender's node id.
             return respond_to_join(JoinDecision::NodeIdInUse {
@@ -173,6 +184,7 @@ impl Peers for PeersService {
         let envelope = first.and_then(|frame| frame.envelope);
         let from = self.check_member(envelope.as_ref(), certificate.as_ref())?;
         let node = self.node()?;
+        let lineage = envelope.map(|it| it.lineage).unwrap_or_default();
         let mut assembler = MessageAssembler::default();
         loop {
             let frame = tokio::select! {
@@ -188,6 +200,7 @@ impl Peers for PeersService {
             };
             // The members may have changed since the stream began.
             node.known_members.check_sender(from)?;
+            check_lineage(&lineage, &node.image())?;
             // A request to transfer the leadership is forwarded in the name of the node that should
             // lead.
             let is_transfer =

@@ -31,6 +31,7 @@ mod kill;
 mod librdkafka;
 mod links;
 mod listeners;
+mod lost_quorum;
 mod metrics;
 mod mirroring;
 mod mixed;

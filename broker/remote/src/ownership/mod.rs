@@ -7,8 +7,10 @@
 //! - `timeline_object`: the objects in `timelines/`
 //! - `not_owner`: the reasons not to write
 //! - this file: [`Ownership`], which claims a timeline and checks it
+//! - `inherited`: how it moves on to the next timeline after a quorum recovery
 //! - `signs_of_life`: how the owner shows that it still runs
 
+mod inherited;
 mod not_owner;
 mod signs_of_life;
 #[cfg(test)]
@@ -197,6 +199,10 @@ impl Ownership {
                     let token = claim.token;
                     TimelineCommand::Confirm { token, object }
                 }
+                Some(claim) if claim.state == ClaimState::Inherited => {
+                    self.leave_inherited_timeline(claim, &image).await?;
+                    continue;
+                }
                 Some(claim) => {
                     self.verify_object(claim).await?;
                     let newest = self.newest_backup(claim.timeline, &image).await?;
@@ -247,7 +253,12 @@ impl Ownership {
     async fn verify_object(&self, claim: &TimelineClaim) -> Result<(), NotOwner> {
         let newest = timelines(&self.store).await?.pop();
         let newest = newest.ok_or_else(|| self.missing(keys::timeline(claim.timeline)))?;
-        let object = TimelineObject::read(&self.store, newest).await?;
+        self.check_object(claim, TimelineObject::read(&self.store, newest).await?)
+    }
+
+    /// Checks that the object of the newest timeline is that of the claim.
+    fn check_object(&self, claim: &TimelineClaim, object: TimelineObject) -> Result<(), NotOwner> {
+        let newest = object.timeline;
         if object.id == claim.token {
             Ok(())
         } else if newest > claim.timeline && object.restored_from.is_some() {
@@ -347,7 +358,7 @@ fn known_without_store(image: &Image) -> Option<NotOwner> {
     match image.timeline_claim()?.state {
         ClaimState::ReadOnly => Some(NotOwner::ReadOnly),
         ClaimState::Diverged => Some(NotOwner::Diverged),
-        ClaimState::Pending | ClaimState::Confirmed => None,
+        ClaimState::Pending | ClaimState::Confirmed | ClaimState::Inherited => None,
     }
 }
 

@@ -279,3 +279,63 @@ fn the_object_keeps_its_encoding_and_any_damage_is_noticed() {
         assert!(TimelineObject::decode(&bytes[..at]).is_err(), "{at} bytes");
     }
 }
+
+/// The metadata of the only survivor of a quorum recovery.
+fn recovered(metadata: &InMemoryMetadata, id: u128) -> Arc<InMemoryMetadata> {
+    let mut cluster = Cluster(State::new((*metadata.image()).clone()));
+    let survivor = chronik_core::metadata::testing::node(0);
+    cluster.done(Command::AdmitMember {
+        node: survivor.id,
+        directory: survivor.directory,
+        address: String::new(),
+        vote: true,
+    });
+    let (lost, id) = (std::collections::BTreeSet::new(), Uuid::from_u128(id));
+    let recovery = cluster.0.recover_quorum(survivor.id, &lost, id);
+    recovery.expect("the epochs are low");
+    InMemoryMetadata::with_state(cluster.0)
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_21_a_quorum_recovery_takes_the_prefix_from_the_lost_voters_once() {
+    let (store, metadata, lost) = owner().await;
+    back_up(&store, &metadata).await;
+    // The second has the metadata from before the claim was recorded, as after a crash.
+    let survivors = [recovered(&metadata, 7), recovered(&metadata, 7)];
+    let recovered_twice = recovered(&survivors[0], 8);
+    back_up(&store, &metadata).await;
+    let second = Timeline::FIRST.next();
+    for (seed, survivor) in (2..).zip(survivors) {
+        assert_eq!(
+            node(&store, survivor.clone(), seed).check().await,
+            Ok(second)
+        );
+        assert!(survivor.image().last_backup().is_some());
+    }
+    assert_eq!(label(lost.check().await), "superseded");
+    let third = node(&store, recovered_twice, 4).check().await;
+    assert_eq!(third, Ok(second.next()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_21_a_survivor_whose_backups_have_expired_uploads_anew() {
+    let (store, metadata, _) = owner().await;
+    let expired = back_up(&store, &metadata).await;
+    let survivor = recovered(&metadata, 7);
+    back_up(&store, &metadata).await;
+    store.store().delete(&[expired]).await.expect("no faults");
+    assert_eq!(
+        label(node(&store, survivor.clone(), 2).check().await),
+        "owner"
+    );
+    assert_eq!(survivor.image().last_backup(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_21_a_quorum_recovery_leaves_the_prefix_to_a_cluster_that_was_restored_meanwhile() {
+    let (store, metadata, _) = owner().await;
+    let restore = of_a_restore();
+    store.insert(&keys::timeline(restore.timeline), restore.encode().into());
+    let survivor = node(&store, recovered(&metadata, 7), 2);
+    assert_eq!(label(survivor.check().await), "superseded");
+}

@@ -12,6 +12,7 @@ mod clean_shutdown;
 mod files;
 mod identity;
 mod list;
+mod quorum_recovery;
 #[cfg(test)]
 mod tests;
 mod verify;
@@ -34,6 +35,7 @@ use self::identity::{
     write_identity,
 };
 pub use self::list::{DataDirs, DataDirsOptions, FurtherDir};
+pub use self::quorum_recovery::{QuorumRecoveryError, RecoveryPlan};
 pub use self::verify::{verify, verify_node_files};
 
 const LOCK_FILE: &str = ".lock";

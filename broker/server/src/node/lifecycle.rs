@@ -101,6 +101,9 @@ pub(super) async fn register(
     settings: &Settings,
 ) -> Result<BrokerEpoch, NodeError> {
     storage.distrust_old_copies(dir, &raft.image()).await?;
+    if raft.image().predates_quorum_recovery(node.id) {
+        storage.set_aside_unassigned(node.id, raft.image()).await?;
+    }
     let logs = &storage.logs;
     let directories = logs.uses_all_dirs().then(|| DirectoryReport {
         online: logs.online_ids(),

@@ -26,9 +26,10 @@ use crate::datadir::DataDir;
 /// metadata than it had.
 fn metadata_error(error: RaftError) -> NodeError {
     match error {
-        RaftError::Corrupt { .. } | RaftError::Empty(_) | RaftError::Undecodable { .. } => {
-            refused(error)
-        }
+        RaftError::Corrupt { .. }
+        | RaftError::Empty(_)
+        | RaftError::Undecodable { .. }
+        | RaftError::Excluded(_) => refused(error),
         _ => failed(error),
     }
 }
@@ -99,8 +100,19 @@ async fn replace_damaged(
     if !config.cluster.is_standalone() {
         tracing::error!(error = %damage, "the metadata is damaged: asking the other nodes for it");
     }
-    let recovery = bootstrap::recover(&options.local, &peers, &options.network, &options.rng);
+    // A broker epoch is a Raft index.
+    let known_index = dir.last_run().map_or(0, |it| it.get().unsigned_abs());
+    let recovery = bootstrap::recover(
+        &options.local,
+        known_index,
+        &peers,
+        &options.network,
+        &options.rng,
+    );
     let readmission = recovery.await.map_err(|why| {
+        if why == BootstrapError::Excluded {
+            return refused(why);
+        }
         let text = format!(
             "{damage}; nothing was changed, and {why}: restore the directory from a backup"
         );

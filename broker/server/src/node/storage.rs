@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_base::ids::BrokerEpoch;
+use chronik_base::ids::{BrokerEpoch, NodeId};
 use chronik_base::io::blocking;
 use chronik_base::io::disk::Disk;
 use chronik_base::io::disk::watched::{DiskMonitor, WatchedDisk};
@@ -274,6 +274,24 @@ impl Storage {
             }
         }
         Ok(())
+    }
+
+    /// Sets aside the replicas that the metadata assigns to other nodes, which a start would otherwise delete.
+    /// After a quorum recovery the metadata may lack their move to this node, which may have the last copy.
+    pub(super) async fn set_aside_unassigned(
+        &self,
+        node: NodeId,
+        image: Arc<Image>,
+    ) -> Result<(), NodeError> {
+        let logs = Arc::clone(&self.logs);
+        let set_aside = move || {
+            let mut replicas = logs.replicas();
+            replicas
+                .retain(|id| (image.partition(id)).is_some_and(|it| !it.replicas.contains(&node)));
+            let why = "the recovered metadata assigns it to other nodes";
+            replicas.iter().try_for_each(|id| logs.set_aside(id, why))
+        };
+        blocking(set_aside).await.map_err(failed)
     }
 
     /// [`DataDir::set_last_run`] of all directories.

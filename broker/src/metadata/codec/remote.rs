@@ -364,6 +364,7 @@ fn claim_to(claim: TimelineClaim) -> proto::TimelineClaim {
         ClaimState::Confirmed => State::Confirmed,
         ClaimState::ReadOnly => State::ReadOnly,
         ClaimState::Diverged => State::Diverged,
+        ClaimState::Inherited => State::Inherited,
     };
     proto::TimelineClaim {
         timeline: claim.timeline.get(),
@@ -384,6 +385,7 @@ fn claim_from(message: &proto::TimelineClaim) -> Result<TimelineClaim, DecodeErr
             State::Confirmed => ClaimState::Confirmed,
             State::ReadOnly => ClaimState::ReadOnly,
             State::Diverged => ClaimState::Diverged,
+            State::Inherited => ClaimState::Inherited,
         },
         restored_from: message.restored_from.map(backup_id_from).transpose()?,
     })

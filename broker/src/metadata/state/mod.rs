@@ -26,6 +26,7 @@ mod drain;
 mod mirror;
 mod nodes;
 mod partitions;
+mod quorum_recovery;
 mod reassignment;
 mod rebalance;
 mod remote;

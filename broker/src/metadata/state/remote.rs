@@ -167,11 +167,17 @@ impl State {
         object: Uuid,
         uploads_anew: bool,
     ) -> Result<(), Refused> {
-        let claim = self.claim(replaces, ClaimState::Confirmed)?;
+        let is_inherited = self.claim(replaces, ClaimState::Inherited).is_ok();
+        let state = if is_inherited {
+            ClaimState::Inherited
+        } else {
+            ClaimState::Confirmed
+        };
+        let claim = self.claim(replaces, state)?;
         if timeline <= claim.timeline {
             return Err(Refused::WrongTimeline);
         }
-        (claim.timeline, claim.token) = (timeline, object);
+        (claim.timeline, claim.token, claim.state) = (timeline, object, ClaimState::Confirmed);
         if uploads_anew {
             let image = &self.image;
             // The store may have the only copy of a partition that is tiered, or not recovered yet.

@@ -8,6 +8,7 @@ mod mirror;
 mod operations;
 mod partitions;
 mod properties;
+mod quorum_recovery;
 mod recorded_log;
 mod remote;
 mod remote_properties;

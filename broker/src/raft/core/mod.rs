@@ -77,6 +77,8 @@ pub struct RaftCore<W> {
     state: State,
     proposals: PendingProposals<W>,
     last_read: u64,
+    /// Whether a ReadIndex request has completed. Only then does a node begin to act on its image.
+    has_caught_up: bool,
     /// ReadIndex requests, as (number, index), that the leader has answered with an index that the
     /// image has not reached yet.
     pending_reads: Vec<(u64, u64)>,
@@ -143,6 +145,7 @@ impl<W> RaftCore<W> {
             state,
             proposals: PendingProposals::new(process, applied_term),
             last_read: 0,
+            has_caught_up: false,
             pending_reads: Vec::new(),
             campaigns: None,
             early_pre_votes: BTreeMap::new(),
@@ -291,6 +294,15 @@ impl<W> RaftCore<W> {
             self.step_checked(message);
         }
         self.set_election_timeout();
+        Ok(())
+    }
+
+    /// To be called when a peer says that the quorum recovery at `index` has excluded this node. After an error
+    /// the process must end. A node that was recovered itself, as late or later, does not give way.
+    pub fn on_exclusion(&self, index: u64) -> Result<(), RaftError> {
+        if self.state.index() < index {
+            return Err(self.raw.store().mark_as_excluded());
+        }
         Ok(())
     }
 

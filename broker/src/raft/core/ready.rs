@@ -46,6 +46,7 @@ impl<W> RaftCore<W> {
                 .extract_if(.., |(_, index)| *index <= applied)
                 .map(|(number, _)| number),
         );
+        self.has_caught_up |= !output.completed_reads.is_empty();
         if self.leader().is_some() {
             self.first_election = None;
         }
@@ -128,6 +129,9 @@ impl<W> RaftCore<W> {
         let index = metadata.index;
         let image = snapshot::decode(snapshot.data.clone())
             .map_err(|source| RaftError::Undecodable { index, source })?;
+        if self.has_caught_up && !image.lineage().eq(self.state.image().lineage()) {
+            return Err(RaftError::QuorumRecovered);
+        }
         self.state = State::new(image);
         self.state
             .set_voting_roles(voting_roles(metadata.get_conf_state()));

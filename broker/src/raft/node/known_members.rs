@@ -129,6 +129,7 @@ impl KnownMembers {
             loop {
                 let image = images.borrow_and_update().clone();
                 let newest = received.borrow_and_update().clone();
+                transport.set_lineage(&image);
                 match if_newer(newest.as_deref(), &image) {
                     Some(list) => transport.set_members(list),
                     None => transport.set_members(&MemberList::from(image.as_ref())),

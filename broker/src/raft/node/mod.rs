@@ -205,6 +205,7 @@ impl RaftNode {
             stop: CancellationToken::new(),
             thread: Mutex::new(None),
         });
+        transport.set_lineage(&core.image());
         transport.set_members(&MemberList::from(core.image().as_ref()));
         let output = core.process(options.clock.monotonic(), &mut |message| {
             transport.send(message);
@@ -279,6 +280,12 @@ impl RaftNode {
         {
             std::panic::resume_unwind(panic);
         }
+    }
+
+    /// Ends the node, because a peer says that the quorum recovery at `index` has excluded it.
+    pub(super) fn report_exclusion(&self, index: u64) {
+        // Sending fails only if the driver has stopped.
+        let _ = self.inputs.send(DriverInput::Excluded(index));
     }
 
     /// Passes a peer's message, which has this size, to the driver. Drops it if too many wait.

@@ -13,7 +13,7 @@ pub(super) use frames::{MessageAssembler, frames_of};
 pub(super) use proto::*;
 use uuid::Uuid;
 
-use crate::metadata::{ClusterVersion, Member};
+use crate::metadata::{ClusterVersion, Image, Member};
 
 /// This process, as it introduces itself to its peers.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,6 +50,53 @@ pub enum PeerRefusal {
     WrongAddress(NodeId),
     #[error("node {0} is not a member of the metadata plane with that data directory")]
     NotAMember(NodeId),
+    /// Nodes of earlier releases only log this text.
+    #[error(
+        "the cluster was recovered without node {node} (chronik recover-quorum): stop that node, and start it only \
+         with an empty data directory"
+    )]
+    Excluded {
+        node: NodeId,
+        /// That of the recovery.
+        index: u64,
+    },
+    #[error(
+        "chronik recover-quorum was run on two survivors, which made two clusters: stop the nodes of one, and start \
+         them only with empty data directories"
+    )]
+    OtherLineage,
+}
+
+/// In the status of [`PeerRefusal::Excluded`], with its index.
+const EXCLUDED_AT: &str = "chronik-excluded-at";
+
+/// The index of the quorum recovery that has excluded this node, if that is why a peer has refused it.
+pub(super) fn exclusion_in(status: &tonic::Status) -> Option<u64> {
+    let index = status.metadata().get(EXCLUDED_AT)?;
+    index.to_str().ok()?.parse().ok()
+}
+
+/// Refuses the sender of a request if a quorum recovery has given up its data directory.
+pub(super) fn check_not_excluded(envelope: &Envelope, image: &Image) -> Result<(), PeerRefusal> {
+    let Some(from) = envelope.from.as_ref() else {
+        return Ok(());
+    };
+    let MemberId { node, directory } = MemberId::try_from(from)?;
+    image.exclusion_of(directory).map_or(Ok(()), |it| {
+        let index = it.index;
+        Err(PeerRefusal::Excluded { node, index })
+    })
+}
+
+/// Refuses a sender whose metadata comes from another quorum recovery than this node's. Their logs have
+/// different entries with the same index and term.
+pub(super) fn check_lineage(theirs: &[bytes::Bytes], image: &Image) -> Result<(), PeerRefusal> {
+    let mut pairs = theirs.iter().zip(image.lineage());
+    if pairs.all(|(theirs, ours)| theirs[..] == ours.as_bytes()[..]) {
+        Ok(())
+    } else {
+        Err(PeerRefusal::OtherLineage)
+    }
 }
 
 impl From<PeerRefusal> for tonic::Status {
@@ -61,7 +108,12 @@ impl From<PeerRefusal> for tonic::Status {
                 Self::unauthenticated(text)
             }
             PeerRefusal::WrongAddress(_) => Self::failed_precondition(text),
-            PeerRefusal::NotAMember(_) => Self::permission_denied(text),
+            PeerRefusal::NotAMember(_) | PeerRefusal::OtherLineage => Self::permission_denied(text),
+            PeerRefusal::Excluded { index, .. } => {
+                let mut status = Self::unauthenticated(text);
+                status.metadata_mut().insert(EXCLUDED_AT, index.into());
+                status
+            }
         }
     }
 }
@@ -97,6 +149,7 @@ impl LocalNode {
             cluster_id: self.cluster_id.clone(),
             from: Some(self.member_id().into()),
             to: to.map(Identity::from),
+            lineage: Vec::new(),
         }
     }
 
@@ -268,8 +321,7 @@ mod tests {
         }
         let without_sender = Envelope {
             cluster_id: "c".to_owned(),
-            from: None,
-            to: None,
+            ..Envelope::default()
         };
         for malformed in [None, Some(without_sender)] {
             assert!(matches!(

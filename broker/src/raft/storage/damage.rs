@@ -5,19 +5,40 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use chronik_base::io::disk::{Disk, OpenMode, create_dir_durably, remove_if_there};
-use raft::eraftpb::ConfState;
+use raft::eraftpb::{ConfState, Entry};
 
 use super::marks::{CatchUp, EndMark};
 use super::replay::{EntryId, ReplayedLog};
 use super::segments::{self, LogPosition, SegmentContents, evict};
+use super::snapshot_file::SnapshotFile;
 use super::{RaftWalStorage, reserve_file, snapshot_file};
 use crate::raft::error::RaftError;
 
 /// This file exists in the directory of a log that lacks entries which the node had acknowledged.
 const OLD_COPY_FILE: &str = "old-copy";
+/// This file exists in the directory of a log that a quorum recovery has given up.
+const EXCLUDED_FILE: &str = "excluded";
 /// Below the data directory. It has the logs that were set aside, each in a numbered directory.
 const SET_ASIDE_DIR: &str = "damaged/__meta";
 const MAX_SET_ASIDE: usize = 2;
+
+/// What the files of a stopped node hold.
+#[derive(Debug)]
+pub struct StoredLog {
+    pub(in crate::raft) snapshot: SnapshotFile,
+    /// All after the snapshot, committed or not.
+    pub(in crate::raft) entries: Vec<Entry>,
+    /// The node's current term.
+    pub(in crate::raft) term: u64,
+}
+
+impl StoredLog {
+    /// Its term and its index.
+    pub(in crate::raft) fn last_entry(&self) -> (u64, u64) {
+        let of_snapshot = (self.snapshot.term, self.snapshot.index);
+        (self.entries.last()).map_or(of_snapshot, |it| (it.term, it.index))
+    }
+}
 
 /// The files of a running node at one moment.
 #[derive(Debug, Clone)]
@@ -59,6 +80,23 @@ impl RaftWalStorage {
         data_dir: &Path,
         was_clean_shutdown: bool,
     ) -> Result<(), RaftError> {
+        Self::read_checked(disk, dir, data_dir, was_clean_shutdown).map(drop)
+    }
+
+    /// Like [`Self::check`], and returns what it has read.
+    pub fn read_checked(
+        disk: &dyn Disk,
+        dir: &Path,
+        data_dir: &Path,
+        was_clean_shutdown: bool,
+    ) -> Result<StoredLog, RaftError> {
+        let excluded = dir.join(EXCLUDED_FILE);
+        if disk
+            .exists(&excluded)
+            .map_err(RaftError::io("look in", dir))?
+        {
+            return Err(RaftError::Excluded(excluded));
+        }
         let newest = snapshot_file::newest_index(disk, dir)?
             .ok_or_else(|| RaftError::Empty(dir.to_owned()))?;
         let is_old_copy = disk.exists(&dir.join(OLD_COPY_FILE));
@@ -100,9 +138,13 @@ impl RaftWalStorage {
             term: file.term,
         };
         let records = log.into_iter().flat_map(|it| it.records).collect();
-        ReplayedLog::new(snapshot, records)
-            .map(drop)
-            .map_err(|why| RaftError::corrupt(dir, why))
+        let log =
+            ReplayedLog::new(snapshot, records).map_err(|why| RaftError::corrupt(dir, why))?;
+        Ok(StoredLog {
+            snapshot: file,
+            entries: log.entries.into(),
+            term: log.hard_state.term,
+        })
     }
 
     /// Checks the file that [`Self::track_end`] keeps. A node starts without it. Reads only.
@@ -134,13 +176,26 @@ impl RaftWalStorage {
 
     /// Makes [`Self::check`] fail from now on.
     pub fn mark_as_old_copy(&self) -> Result<(), RaftError> {
-        let path = self.dir.join(OLD_COPY_FILE);
+        self.create_mark(&self.dir.join(OLD_COPY_FILE))
+    }
+
+    /// Makes [`Self::check`] fail from now on, so that the node forms no group with other lost voters while the
+    /// recovered cluster is out of reach. Returns the error with which the node must end.
+    pub fn mark_as_excluded(&self) -> RaftError {
+        let path = self.dir.join(EXCLUDED_FILE);
+        if let Err(error) = self.create_mark(&path) {
+            tracing::error!(%error, "cannot record that this node is excluded from its cluster");
+        }
+        RaftError::Excluded(path)
+    }
+
+    fn create_mark(&self, path: &Path) -> Result<(), RaftError> {
         self.reserve_file.make_room_for(|| {
             self.disk
-                .open(&path, OpenMode::Create)
+                .open(path, OpenMode::Create)
                 .and_then(|file| file.sync_all())
                 .and_then(|()| self.disk.sync_dir(&self.dir))
-                .map_err(RaftError::io("create", &path))
+                .map_err(RaftError::io("create", path))
         })
     }
 

@@ -41,7 +41,7 @@ pub mod snapshot_file;
 #[cfg(test)]
 mod tests;
 
-pub use damage::FileList;
+pub use damage::{FileList, StoredLog};
 pub use limits::RaftLimits;
 pub use marks::CatchUp;
 

@@ -12,6 +12,7 @@ use crate::raft::LocalNode;
 mod damage;
 mod data_folders;
 mod joining;
+mod quorum_recovery;
 mod rejoining;
 mod replication;
 mod single_node;

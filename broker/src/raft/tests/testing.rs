@@ -262,7 +262,7 @@ impl TestCluster {
         }
         if let Err(error) = RaftNode::check(&options, false) {
             assert!(error.is_damage(), "{error}");
-            let recovery = bootstrap::recover(&local, &self.peers, &self.network, &rng);
+            let recovery = bootstrap::recover(&local, 0, &self.peers, &self.network, &rng);
             RaftNode::start_over(&options, recovery.await?).expect("no faults");
         }
         let node = RaftNode::start(options).expect("formed or joined");

@@ -11,7 +11,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use arc_swap::ArcSwapOption;
+use arc_swap::{ArcSwap, ArcSwapOption};
+use bytes::Bytes;
 use chronik_base::ids::NodeId;
 use chronik_base::io::backoff::Backoff;
 use chronik_base::io::grpc;
@@ -26,7 +27,9 @@ use tonic::transport::Channel;
 
 use crate::raft::driver_input::{DriverInput, DriverInputSender};
 use crate::raft::peers::peers_client::PeersClient;
-use crate::raft::peers::{LocalNode, MemberId, RaftFrame, frames_of, is_refusal};
+use crate::raft::peers::{
+    Envelope, LocalNode, MemberId, RaftFrame, exclusion_in, frames_of, is_refusal,
+};
 
 /// Frames between a peer's queue and its connection.
 const MAX_QUEUED_FRAMES: usize = 8;
@@ -46,6 +49,8 @@ const DEATH_REPORT_TIME: Duration = Duration::from_millis(200);
 /// What all connections of a node share.
 pub(super) struct ConnectionContext {
     pub(super) local: LocalNode,
+    /// See [`Envelope::lineage`].
+    pub(super) lineage: ArcSwap<Vec<Bytes>>,
     pub(super) network: Arc<dyn Network>,
     pub(super) rng: Rng,
     pub(super) inputs: DriverInputSender,
@@ -102,6 +107,10 @@ impl PeerConnection {
                     let connected = Instant::now();
                     let end = self.send_messages(channel, vote.take()).await;
                     self.channel.store(None);
+                    if let Some(index) = end.excluded_at {
+                        // Sending fails only if the driver has stopped.
+                        let _ = self.context.inputs.send(DriverInput::Excluded(index));
+                    }
                     let (peer, why) = (self.id.node.get(), end.why);
                     was_connected = end.kind != EndKind::Rejected;
                     match end.kind {
@@ -201,7 +210,10 @@ impl PeerConnection {
     /// The first frame of a stream, which names the sender.
     fn first_frame(&self) -> RaftFrame {
         RaftFrame {
-            envelope: Some(self.context.local.envelope(Some(self.id))),
+            envelope: Some(Envelope {
+                lineage: self.context.lineage.load().to_vec(),
+                ..self.context.local.envelope(Some(self.id))
+            }),
             ..RaftFrame::default()
         }
     }
@@ -288,6 +300,8 @@ fn is_of_election(message: &Message) -> bool {
 struct ConnectionEnd {
     kind: EndKind,
     why: String,
+    /// See [`exclusion_in`].
+    excluded_at: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -306,6 +320,7 @@ impl ConnectionEnd {
             Ok(()) => Self {
                 kind: EndKind::Closed,
                 why: "the peer is stopping".to_owned(),
+                excluded_at: None,
             },
             Err(status) => {
                 let kind = if is_refusal(&status) {
@@ -322,6 +337,7 @@ impl ConnectionEnd {
                 Self {
                     kind,
                     why: status.message().to_owned(),
+                    excluded_at: exclusion_in(&status),
                 }
             }
         }

@@ -7,7 +7,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use arc_swap::ArcSwapOption;
+use arc_swap::{ArcSwap, ArcSwapOption};
+use bytes::Bytes;
 use chronik_base::ids::NodeId;
 use chronik_base::io::net::Network;
 use chronik_base::io::rng::Rng;
@@ -22,7 +23,7 @@ use super::driver_input::DriverInputSender;
 use super::member_list::MemberList;
 use super::peers::{LocalNode, MemberId};
 use super::raft_id::RaftId;
-use crate::metadata::Member;
+use crate::metadata::{Image, Member};
 
 mod connection;
 #[cfg(test)]
@@ -61,6 +62,7 @@ impl Transport {
     ) -> Self {
         let context = Arc::new(ConnectionContext {
             local,
+            lineage: ArcSwap::default(),
             network,
             rng,
             inputs,
@@ -76,6 +78,22 @@ impl Transport {
     /// Receives each peer whose connection closed and that then refused a new one.
     pub(super) fn subscribe_to_lost_peers(&self) -> broadcast::Receiver<NodeId> {
         self.context.lost_peers.subscribe()
+    }
+
+    /// To be called before `set_members`. A stream names the lineage only when it begins, so a change closes
+    /// all connections.
+    pub(super) fn set_lineage(&self, image: &Image) {
+        let ids = image
+            .lineage()
+            .map(|id| Bytes::copy_from_slice(id.as_bytes()));
+        let lineage: Vec<_> = ids.collect();
+        if lineage != **self.context.lineage.load() {
+            self.context.lineage.store(Arc::new(lineage));
+            for (node, peer) in std::mem::take(&mut *self.peers.lock()) {
+                peer.stop.cancel();
+                self.context.report_dropped(node, true);
+            }
+        }
     }
 
     /// Connects to all members in the list except this node, and to no other node. Spawns tasks in
