@@ -13,6 +13,7 @@ mod deletion;
 mod install;
 mod links;
 mod load;
+mod lost_voters;
 mod mirroring;
 mod mistakes;
 mod security;
