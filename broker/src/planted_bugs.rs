@@ -4,7 +4,9 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use crate::metadata::testing::{COLLIDING_PRODUCER_IDS, NO_UPLOAD_EPOCH_CHECK, WIPED_ELECTABLE};
+use crate::metadata::testing::{
+    COLLIDING_PRODUCER_IDS, CONFIRMS_ANY_CLOCK, NO_UPLOAD_EPOCH_CHECK, WIPED_ELECTABLE,
+};
 use crate::metadata::{Outcome, Proposal, ProposeError};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,6 +36,10 @@ pub enum PlantedBug {
     LeftoverEndsLog,
     /// A commit marker whose loss is accepted is not written again.
     CommitMarkerGivenUp,
+    /// A follower applies retention by its own clock.
+    FollowerAppliesRetention,
+    /// A node takes its system's clock for right, whatever the others say.
+    TrustsOwnClock,
     /// Markers are sent before the record that prepares them is committed.
     MarkerBeforePrepare,
     /// A marker does not clear the verification guard of its producer.
@@ -94,6 +100,8 @@ impl PlantedBug {
         Self::SentOffsetReused,
     ];
 
+    pub const OF_CLOCKS: [Self; 2] = [Self::FollowerAppliesRetention, Self::TrustsOwnClock];
+
     pub const OF_COORDINATORS: [Self; 7] = [
         Self::MarkerBeforePrepare,
         Self::GuardSurvivesMarker,
@@ -142,6 +150,7 @@ pub fn plant(bug: Option<PlantedBug>) {
     PLANTED.set(bug);
     // The metadata plane must not use this module, so it has switches of its own.
     WIPED_ELECTABLE.set(bug == Some(PlantedBug::WipedElectable));
+    CONFIRMS_ANY_CLOCK.set(bug == Some(PlantedBug::TrustsOwnClock));
     NO_UPLOAD_EPOCH_CHECK.set(bug == Some(PlantedBug::UploadWithoutEpochCheck));
     COLLIDING_PRODUCER_IDS.set(bug == Some(PlantedBug::CollidingProducerIds));
 }

@@ -66,7 +66,7 @@ impl Cluster {
             let replicas: Vec<_> = replicas
                 .filter_map(|node| Some((node.process.machine, node.partitions.get(&id)?)))
                 .collect();
-            // Each replica applies retention by itself.
+            // A former leader may have deleted more than its successor.
             let starts = replicas.iter().map(|(_, it)| it.offsets().log_start.get());
             let start = starts.max().unwrap_or(0);
             let from_start = |mut view: View| {

@@ -278,4 +278,6 @@ pub trait LogListener: Send + Sync {
     /// Appends from this offset on were accepted and then refused, because the disk is full. The
     /// log ends here now.
     fn refused(&self, from: Offset);
+    /// Whether this replica leads its partition. Only a leader applies retention.
+    fn is_leader(&self) -> bool;
 }

@@ -31,7 +31,7 @@ impl EarlySend {
         self.0.store(true, Ordering::Relaxed);
     }
 
-    fn is_enabled(&self) -> bool {
+    pub(super) fn is_enabled(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
 }

@@ -74,6 +74,10 @@ impl Isr {
         }
     }
 
+    pub(super) fn minimum(&self) -> usize {
+        self.minimum
+    }
+
     pub(super) fn set_minimum(&mut self, minimum: usize) {
         self.minimum = minimum;
     }

@@ -199,6 +199,38 @@ fn a_topic_that_is_created_while_a_disk_is_full_accepts_records_on_the_other_nod
     cluster.wait_until_in_sync(0, "t");
 }
 
+/// It has no retention of its own, so nothing else would free its disk.
+#[test]
+fn a_follower_with_a_full_disk_deletes_what_its_leader_has_deleted() {
+    let Some(disk) = SmallDisk::new(DISK_MIB) else {
+        return;
+    };
+    let cluster = start_cluster(&disk);
+    cluster[0].create_topic("t", 3, 3);
+    let partitions = cluster.wait_until_in_sync(0, "t");
+    let followed = partitions.iter().find(|it| it.is_led_by_other_than(FULL));
+    let partition = followed.expect("each node leads one").partition.to_string();
+    let produce = |lines: &str| {
+        let arguments = ["produce", "t", "--partition", &partition];
+        cluster[0]
+            .run_with_input(&arguments, lines)
+            .expect_success();
+    };
+    produce("old\n");
+    produce("new\n");
+    disk.fill(0);
+    wait_for("the follower to leave the ISR", || {
+        produce(&format!("{}\n", "x".repeat(RECORD_BYTES)).repeat(500));
+        let partitions = cluster.describe_topic(0, "t")?;
+        partitions
+            .into_iter()
+            .find(|it| !it.in_sync.contains(&FULL) && it.partition.to_string() == partition)
+    });
+    // The command waits for all replicas that are alive.
+    let delete = ["topic", "delete-records", &format!("t:{partition}")];
+    (cluster[0].run(&[&delete[..], &["--before-offset", "1"]].concat())).expect_success();
+}
+
 #[test]
 fn chronik_produce_reports_that_the_disk_is_full() {
     let Some(disk) = SmallDisk::new(DISK_MIB) else {

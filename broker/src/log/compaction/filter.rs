@@ -50,7 +50,9 @@ pub(super) struct BatchFilter<'a> {
     producers: &'a ProducerHistory<'a>,
     /// The first offset that the map does not cover. It may be within a batch.
     end: Offset,
-    now_ms: i64,
+    /// Delete horizons are compared with this time, and new ones begin at the next.
+    expiry_ms: Option<i64>,
+    wall_ms: i64,
     /// Nothing is purged from here on.
     purge_limit: Option<Offset>,
     /// The end of the last batch with a purge, until `take_purged_end`.
@@ -66,14 +68,16 @@ impl<'a> BatchFilter<'a> {
         newest_offsets: &'a OffsetMap,
         producers: &'a ProducerHistory<'a>,
         end: Offset,
-        now_ms: i64,
+        expiry_ms: Option<i64>,
+        wall_ms: i64,
     ) -> Self {
         Self {
             config,
             newest_offsets,
             producers,
             end,
-            now_ms,
+            expiry_ms,
+            wall_ms,
             purge_limit: None,
             purged_end: None,
             open_transactions: HashSet::new(),
@@ -127,7 +131,7 @@ impl<'a> BatchFilter<'a> {
     fn purges(&mut self, header: &BatchHeader) -> bool {
         let is_expired = header
             .delete_horizon_ms()
-            .is_some_and(|horizon| horizon <= self.now_ms);
+            .is_some_and(|horizon| Some(horizon) <= self.expiry_ms);
         let is_held = self.purge_limit.is_some_and(|limit| header.end() > limit);
         let purges = is_expired && !is_held && self.covers(header);
         if purges {
@@ -212,7 +216,7 @@ impl<'a> BatchFilter<'a> {
         new_horizon: bool,
     ) -> Vec<u8> {
         let horizon = new_horizon.then(|| {
-            self.now_ms
+            self.wall_ms
                 .saturating_add_unsigned(self.config.delete_retention_ms)
         });
         let mut changed = *header;

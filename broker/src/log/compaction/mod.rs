@@ -50,7 +50,7 @@ pub(crate) fn may_compact(log: &Log) -> bool {
 }
 
 /// How much a log needs a compaction; `None` if it needs none. Blocks while it is compacted.
-pub(crate) fn dirtiness(log: &Log, now_ms: i64) -> Option<Dirtiness> {
+pub(crate) fn dirtiness(log: &Log, now_ms: Option<i64>) -> Option<Dirtiness> {
     let mut maintenance = log.lock_maintenance();
     let limit = compaction_limit(log, &mut maintenance).filter(|_| !maintenance.is_unreadable)?;
     let (state, config) = (log.state(), log.config());
@@ -72,9 +72,15 @@ fn compaction_limit(log: &Log, maintenance: &mut MaintenanceState) -> Option<Off
 /// Makes one pass over a log if enough of it is dirty. Returns whether the pass has left dirty
 /// records, because their keys did not fit into `map_bytes`. Blocks.
 ///
+/// `now_ms` is the time for expiry. Without one, tombstones and markers stay.
+///
 /// A log with unreadable records is skipped until it is repaired, so that the other logs are compacted
 /// all the same.
-pub(crate) fn compact_log(log: &Log, now_ms: i64, map_bytes: u64) -> Result<bool, LogError> {
+pub(crate) fn compact_log(
+    log: &Log,
+    now_ms: Option<i64>,
+    map_bytes: u64,
+) -> Result<bool, LogError> {
     let mut maintenance = log.lock_maintenance();
     if maintenance.is_unreadable {
         return Ok(false);
@@ -93,7 +99,7 @@ pub(crate) fn compact_log(log: &Log, now_ms: i64, map_bytes: u64) -> Result<bool
 fn run(
     log: &Log,
     maintenance: &mut MaintenanceState,
-    now_ms: i64,
+    now_ms: Option<i64>,
     map_bytes: u64,
 ) -> Result<bool, LogError> {
     let config = log.config();
@@ -118,7 +124,8 @@ fn run(
     )?;
     let Some(end) = filled else { return Ok(false) };
     let segments = &plan.segments[..plan.segments.partition_point(|it| it.base() < end)];
-    let mut filter = BatchFilter::new(&config, &newest_offsets, &producers, end, now_ms);
+    let wall_ms = log.context().clock.wall_ms().max(now_ms.unwrap_or(0));
+    let mut filter = BatchFilter::new(&config, &newest_offsets, &producers, end, now_ms, wall_ms);
     for group in group_segments(segments, config.segment_bytes) {
         if !compact_group(log, maintenance, group, &mut filter, &mut throttle)? {
             return Ok(false);

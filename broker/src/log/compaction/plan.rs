@@ -77,7 +77,7 @@ pub(super) fn find_due_part<'a>(
     config: &LogConfig,
     cleaned_end: Offset,
     limit: Offset,
-    now_ms: i64,
+    now_ms: Option<i64>,
 ) -> Option<DuePart<'a>> {
     if state.is_closed() {
         return None;
@@ -92,8 +92,8 @@ pub(super) fn find_due_part<'a>(
     let dirty_start = cleaned_end.max(state.log_start());
     let is_dirty = |segment: &&Segment| segment.end() > dirty_start;
     let is_compactable = |segment: &&Segment| {
-        let is_new =
-            is_dirty(segment) && segment.newest_age_ms(now_ms) < config.min_compaction_lag_ms;
+        let age_ms = now_ms.map_or(0, |ms| segment.newest_age_ms(ms));
+        let is_new = is_dirty(segment) && age_ms < config.min_compaction_lag_ms;
         segment.end() <= committed_end && !is_new
     };
     let (_active, sealed) = state.segments().split_last()?;
@@ -107,7 +107,8 @@ pub(super) fn find_due_part<'a>(
     let dirty_bytes: u64 = dirty.map(|it| u64::from(it.size())).sum();
     let ratio = dirty_bytes as f64 / total_bytes.max(1) as f64;
     let is_overdue = segments.iter().filter(is_dirty).any(|segment| {
-        segment.size() > 0 && segment.oldest_age_ms(now_ms) > config.max_compaction_lag_ms
+        let age_ms = now_ms.map_or(0, |ms| segment.oldest_age_ms(ms));
+        segment.size() > 0 && age_ms > config.max_compaction_lag_ms
     });
     (is_overdue || ratio > config.min_cleanable_dirty_ratio).then_some(DuePart {
         dirtiness: Dirtiness { is_overdue, ratio },

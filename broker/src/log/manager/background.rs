@@ -123,18 +123,23 @@ impl LogManager {
         }
         let mut logs_with_old_segments = Vec::new();
         if retention_is_due {
+            let expiration_ms = self.producer_expiration_ms(&options);
             for log in &logs {
                 log.roll_by_age(now_ms);
-                log.expire_producers(monotonic_ms, options.producer_id_expiration_ms);
-                if log.apply_retention(now_ms) {
+                log.expire_producers(monotonic_ms, expiration_ms);
+                if log.apply_retention() {
                     logs_with_old_segments.push(Arc::clone(log));
                 }
             }
         }
-        // Each time, because the disk of a tiered topic may have room for only a few segments.
+        // Each time, because the disk of a tiered topic may have room for only a few segments, and a
+        // follower has waited for its leader's check already.
         for log in &logs {
+            if log.release_deleted_segments() {
+                logs_with_old_segments.push(Arc::clone(log));
+            }
             // One by one, because the removals of the other logs may free the disk.
-            postpone_if_full(log.apply_local_retention(now_ms).map(|has_old_segments| {
+            postpone_if_full(log.apply_local_retention().map(|has_old_segments| {
                 logs_with_old_segments.extend(has_old_segments.then(|| Arc::clone(log)));
             }))?;
         }
@@ -145,6 +150,23 @@ impl LogManager {
             log.remove_old_segments()?;
         }
         Ok(())
+    }
+
+    /// The idle time after which producers expire now. It runs by the monotonic clock, but for the
+    /// producers from before the start it began by the wall clock, which may have been ahead.
+    fn producer_expiration_ms(&self, options: &LogManagerOptions) -> u64 {
+        let Some(now_ms) = self.context.clock.expiry_ms() else {
+            return u64::MAX;
+        };
+        let (opened_ms, opened_monotonic_ms) = self.opened_at;
+        let open_ms = self.monotonic_ms().saturating_sub(opened_monotonic_ms);
+        let ahead_ms = (opened_ms.saturating_add_unsigned(open_ms)).saturating_sub(now_ms);
+        let expiration_ms = options.producer_id_expiration_ms;
+        if open_ms < expiration_ms {
+            expiration_ms.saturating_add(ahead_ms.max(0).unsigned_abs())
+        } else {
+            expiration_ms
+        }
     }
 
     /// Deletes the files and directories whose delay has passed. If the disk is full, deletes all.

@@ -105,7 +105,7 @@ impl LogManager {
         while let Some((lane, id, map_bytes)) = self.next_compaction(may_begin_round) {
             may_begin_round = false;
             let outcome = match self.get(&id).filter(|log| is_compacted(log)) {
-                Some(log) => compact_log(&log, self.context.clock.wall_ms(), map_bytes),
+                Some(log) => compact_log(&log, self.context.clock.expiry_ms(), map_bytes),
                 None => Ok(false),
             };
             let is_unfinished = matches!(outcome, Ok(true));
@@ -151,7 +151,7 @@ impl LogManager {
 
     /// Those of the candidates that are to be compacted, the dirtiest first.
     fn due_logs(&self, is_candidate: impl Fn(&Log) -> bool) -> VecDeque<TopicPartition> {
-        let now_ms = self.context.clock.wall_ms();
+        let now_ms = self.context.clock.expiry_ms();
         let with_dirtiness = |log: Arc<Log>| Some((dirtiness(&log, now_ms)?, log.id()));
         let logs = self.logs().into_iter();
         let mut due: Vec<(Dirtiness, TopicPartition)> = logs

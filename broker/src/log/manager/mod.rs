@@ -66,6 +66,8 @@ pub struct LogManager {
     /// When the last checkpoint was made, ms of the monotonic clock. Held while one is made, so that
     /// an older capture never replaces a newer one.
     checkpointed_ms: Mutex<Option<u64>>,
+    /// When the logs were opened, ms of the wall clock and of the monotonic one.
+    opened_at: (i64, u64),
     schedule: Mutex<Schedule>,
     cleaner: Mutex<Cleaner>,
     /// What the next start would find. Held while that is changed.
@@ -113,6 +115,7 @@ impl LogManager {
         clean_shutdown: bool,
         status: Arc<DirStatus>,
     ) -> Result<Arc<Self>, LogError> {
+        let opened_at = (clock.wall_ms(), clock.monotonic().as_millis() as u64);
         let root = data_dir.join("wal");
         disk.create_dir_all(&root)
             .map_err(LogError::io("creating", &root))?;
@@ -199,6 +202,7 @@ impl LogManager {
             logs: RwLock::new(logs),
             changing: Mutex::default(),
             checkpointed_ms: Mutex::default(),
+            opened_at,
             schedule: Mutex::default(),
             cleaner: Mutex::default(),
             stored_end_state: Mutex::new(stored_end_state),

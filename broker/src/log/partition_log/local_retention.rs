@@ -17,7 +17,7 @@ use crate::log::state::{AppendState, LogState, MaintenanceState};
 impl Log {
     /// Moves the local start by age and size, but not past the remote end. Returns whether there are
     /// segments below it, which `remove_old_segments` can remove. Blocks.
-    pub(crate) fn apply_local_retention(&self, now_ms: i64) -> Result<bool, LogError> {
+    pub(crate) fn apply_local_retention(&self) -> Result<bool, LogError> {
         if !self.config.load().tiering.is_tiered {
             return Ok(false);
         }
@@ -28,7 +28,7 @@ impl Log {
         if self.state.lock().is_closed() {
             return Ok(false);
         }
-        let next = self.next_local_start(now_ms);
+        let next = self.next_local_start();
         let base_producers = self.state.lock().take_base_producers();
         for (base, producers) in base_producers {
             maintenance
@@ -50,33 +50,35 @@ impl Log {
     /// Whether local retention has expired records that are not uploaded.
     pub fn local_retention_waits(&self) -> bool {
         let state = self.state.lock();
-        let expired = self.locally_expired(&state, self.context.clock.wall_ms());
+        let expired = self.locally_expired(&state);
         let last = state.segments()[..expired].last();
         last.is_some_and(|segment| segment.end() > state.upload_start())
     }
 
     /// The number of segments, from the oldest on, that local retention has expired.
-    fn locally_expired(&self, state: &LogState, now_ms: i64) -> usize {
+    fn locally_expired(&self, state: &LogState) -> usize {
         let tiering = self.config.load().tiering;
         if !tiering.is_tiered || tiering.is_copy_disabled || state.is_closed() {
             return 0;
         }
         let (max_bytes, max_age_ms) = (tiering.local_retention_bytes, tiering.local_retention_ms);
         // No record is lost here, so one with a timestamp in the future need not keep its segment.
-        let age_ms = |it: &Segment| it.newest_age_ms(now_ms).max(it.appended_age_ms(now_ms));
+        let age_at = |it: &Segment, ms| it.newest_age_ms(ms).max(it.appended_age_ms(ms));
+        let now_ms = self.context.clock.expiry_ms();
+        let age_ms = |it: &Segment| now_ms.map_or(0, |ms| age_at(it, ms));
         expired_segments(state, max_bytes, max_age_ms, age_ms)
     }
 
     /// The base of the first segment that has to stay, if that is above the local start. Adds a new
     /// segment if none has to.
-    fn next_local_start(&self, now_ms: i64) -> Option<Offset> {
+    fn next_local_start(&self) -> Option<Offset> {
         let is_last_copy = self.is_last_copy.load(Ordering::Relaxed);
         if is_last_copy || !self.context.remote_policy().may_remove {
             return None;
         }
         let mut state = self.state.lock();
         let limit = state.upload_start().min(state.high_watermark());
-        let expired = &state.segments()[..self.locally_expired(&state, now_ms)];
+        let expired = &state.segments()[..self.locally_expired(&state)];
         let uploaded = expired.partition_point(|segment| segment.end() <= limit);
         if uploaded == state.segments().len() && state.append_state() == AppendState::Open {
             self.roll(&mut state);

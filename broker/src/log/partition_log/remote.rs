@@ -70,15 +70,15 @@ impl Log {
         bytes.min(size.saturating_sub(1))
     }
 
-    /// The segments from the local start on.
+    /// The segments from the local start on. Their ages are 0 while nothing may expire.
     pub fn segment_summaries(&self) -> Vec<SegmentSummary> {
-        let now_ms = self.context.clock.wall_ms();
+        let now_ms = self.context.clock.expiry_ms();
         let summary = |segment: &Segment| SegmentSummary {
             base: segment.base(),
             end: segment.end(),
             bytes: segment.size().into(),
-            newest_age_ms: segment.newest_age_ms(now_ms),
-            appended_age_ms: segment.appended_age_ms(now_ms),
+            newest_age_ms: now_ms.map_or(0, |ms| segment.newest_age_ms(ms)),
+            appended_age_ms: now_ms.map_or(0, |ms| segment.appended_age_ms(ms)),
         };
         let state = self.state.lock();
         let segments = state.segments_from(state.local_start());

@@ -14,6 +14,11 @@ use crate::log::error::LogError;
 use crate::log::files::{self, DELETED_SUFFIX};
 use crate::log::segment::{Segment, remove_index_files, remove_segment_files};
 use crate::log::state::{AppendState, LogState};
+#[cfg(any(test, feature = "testing"))]
+use crate::planted_bugs::{PlantedBug, is_planted};
+
+/// Records that expire within this time are not worth copying a log again.
+const EXPIRES_SOON_MS: u64 = 600_000;
 
 impl Log {
     /// Adds a new segment if the active one is too old. Needed for logs that get no appends,
@@ -35,17 +40,43 @@ impl Log {
         }
     }
 
-    /// Moves the log start by age and size, but not past the high watermark. Returns whether there
-    /// are segments below it, which `remove_old_segments` can remove. A tiered topic has
+    /// Whether retention is this log's to apply. A replica that does not lead deletes only what its
+    /// leader has deleted (rule 26 of the replication).
+    fn applies_retention(&self) -> bool {
+        #[cfg(any(test, feature = "testing"))]
+        if is_planted(PlantedBug::FollowerAppliesRetention) {
+            return true;
+        }
+        // The lock is released first, because the listener has locks of its own.
+        let listener = self.listener.read().clone();
+        listener.is_none_or(|it| it.upgrade().is_some_and(|it| it.is_leader()))
+    }
+
+    /// On a leader, moves the log start by age and size, but not past the high watermark. Returns whether
+    /// there are segments below it, which `remove_old_segments` can remove. A tiered topic has
     /// `apply_local_retention` instead, and gets its log start from the metadata.
-    pub(crate) fn apply_retention(&self, now_ms: i64) -> bool {
+    pub(crate) fn apply_retention(&self) -> bool {
         let config = self.config.load();
+        if config.tiering.is_tiered || !self.applies_retention() {
+            return false;
+        }
+        let now_ms = self.context.clock.expiry_ms();
+        #[cfg(any(test, feature = "testing"))]
+        let now_ms = if is_planted(PlantedBug::FollowerAppliesRetention) {
+            // As in 0.3. The right time would hide the bug.
+            let is_follower = self.listener().is_some_and(|it| !it.is_leader());
+            is_follower
+                .then(|| self.context.clock.system_ms())
+                .or(now_ms)
+        } else {
+            now_ms
+        };
         let mut state = self.state.lock();
-        if state.is_closed() || config.tiering.is_tiered {
+        if state.is_closed() {
             return false;
         }
         if config.cleanup_policy.delete {
-            let age_ms = |segment: &Segment| segment.newest_age_ms(now_ms);
+            let age_ms = |segment: &Segment| now_ms.map_or(0, |ms| segment.newest_age_ms(ms));
             let expired =
                 expired_segments(&state, config.retention_bytes, config.retention_ms, age_ms);
             if expired == state.segments().len() && state.append_state() == AppendState::Open {
@@ -61,6 +92,50 @@ impl Log {
             }
         }
         removable_segments(&state, state.local_start()) > 0
+    }
+
+    /// On a replica that does not lead, returns whether there are segments below the log start, which
+    /// `remove_old_segments` can remove. Adds a new segment if all records are below it.
+    pub(crate) fn release_deleted_segments(&self) -> bool {
+        if self.config.load().tiering.is_tiered || self.applies_retention() {
+            return false;
+        }
+        let mut state = self.state.lock();
+        if state.is_closed() {
+            return false;
+        }
+        let is_all_deleted = state.active().size() > 0 && state.log_start() == state.log_end();
+        if is_all_deleted && state.append_state() == AppendState::Open {
+            self.roll(&mut state);
+        }
+        removable_segments(&state, state.local_start()) > 0
+    }
+
+    /// Whether a replica whose log starts at `start` lacks records of this one that no retention by
+    /// time can have deleted, nor will soon. Segments end at other offsets on each replica, so only the
+    /// first batch counts of the one that contains `start`.
+    pub(crate) fn has_unexpired_records_below(&self, start: Offset) -> bool {
+        let (config, state) = (self.config.load(), self.state.lock());
+        let log_start = state.log_start();
+        if start <= log_start || config.tiering.is_tiered || !config.cleanup_policy.delete {
+            return false;
+        }
+        let Some((limit_ms, now_ms)) = config.retention_ms.zip(self.context.clock.expiry_ms())
+        else {
+            return false;
+        };
+        let rest = state.segments().iter().filter(|it| it.end() > start);
+        let rest_bytes: u64 = rest.map(|it| u64::from(it.size())).sum();
+        if config.retention_bytes.is_some_and(|it| rest_bytes >= it) {
+            return false;
+        }
+        let stays = |age_ms: u64| age_ms.saturating_add(EXPIRES_SOON_MS) <= limit_ms;
+        let mut below = state.segments().iter().take_while(|it| it.base() < start);
+        below.any(|it| {
+            let has_first = it.base() >= log_start && stays(it.oldest_age_ms(now_ms));
+            let has_newest = it.end() <= start && stays(it.newest_age_ms(now_ms));
+            it.size() > 0 && it.end() > log_start && (has_first || has_newest)
+        })
     }
 
     /// Removes the state of producers that have been idle for long. `now_ms` is of the monotonic

@@ -258,7 +258,13 @@ fn write_snapshot(
         // The file is not emptied first. ext4 would write it to the disk when it is closed, which is
         // one request for each partition.
         file.write_all_at(&[IoSlice::new(&bytes)], 0)?;
-        file.set_len(bytes.len() as u64)
+        file.set_len(bytes.len() as u64)?;
+        // By a clock that is behind, the producers would seem to have been idle for long.
+        let now_ms = context.clock.wall_ms();
+        if now_ms > context.clock.system_ms() {
+            file.set_modified_ms(now_ms)?;
+        }
+        Ok(())
     })
     .map_err(LogError::io("writing", &path))
 }

@@ -263,7 +263,7 @@ fn local_retention_writes_nothing_for_a_log_that_was_deleted_meanwhile() {
     node.manager
         .delete(&log.id(), RemovalReason::TopicDeleted)
         .expect("deleted");
-    let has_old_segments = log.apply_local_retention(START_MS);
+    let has_old_segments = log.apply_local_retention();
     assert!(!has_old_segments.expect("there is nothing to do"));
     assert!(!node.disk.exists(folder()).expect("readable"));
 }
@@ -292,7 +292,7 @@ fn a_removal_by_an_older_checkpoint_keeps_the_file_of_a_newer_local_start() {
     log.delete_records(offset(15)).expect("deleted");
     node.manager.checkpoint(true).expect("checkpointed");
     upload_to(&log, 25);
-    assert!(log.apply_local_retention(START_MS).expect("applied"));
+    assert!(log.apply_local_retention().expect("applied"));
     log.remove_old_segments().expect("removed");
     node.maintain();
     let node = without_checkpoint(&node);

@@ -5,6 +5,7 @@ mod basics;
 mod checkpoint_cost;
 mod checkpoints;
 mod cleaner;
+mod clocks;
 mod compaction;
 mod compaction_passes;
 mod deletion;
@@ -36,7 +37,7 @@ mod validation;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -66,6 +67,9 @@ pub(super) struct TestClock {
     wall_ms: AtomicI64,
     /// The wall time at which the monotonic clock was 0.
     origin_ms: i64,
+    pub(super) is_expiry_suspended: AtomicBool,
+    /// How far the time for expiry is behind the wall clock.
+    pub(super) expiry_lag_ms: AtomicI64,
 }
 
 impl TestClock {
@@ -77,6 +81,11 @@ impl TestClock {
 impl Clock for TestClock {
     fn wall_ms(&self) -> i64 {
         self.wall_ms.load(Ordering::Relaxed)
+    }
+
+    fn expiry_ms(&self) -> Option<i64> {
+        let now_ms = self.wall_ms() - self.expiry_lag_ms.load(Ordering::Relaxed);
+        (!self.is_expiry_suspended.load(Ordering::Relaxed)).then_some(now_ms)
     }
 
     fn monotonic(&self) -> Duration {
@@ -151,6 +160,8 @@ impl Node {
         let clock = Arc::new(TestClock {
             wall_ms: AtomicI64::new(now_ms),
             origin_ms: now_ms - START_MS,
+            is_expiry_suspended: AtomicBool::default(),
+            expiry_lag_ms: AtomicI64::default(),
         });
         let disk = disk.with_clock(Some(Arc::clone(&clock) as _));
         let io: Arc<dyn chronik_base::io::disk::Disk> = Arc::new(disk.clone());
@@ -347,7 +358,7 @@ pub(super) fn read(
 
 pub(super) fn compact(log: &Log, io_bytes_per_second: Option<u64>) -> Result<(), LogError> {
     log.context().set_compaction_rate(io_bytes_per_second);
-    compact_log(log, START_MS, 1 << 20).map(drop)
+    compact_log(log, Some(START_MS), 1 << 20).map(drop)
 }
 
 /// Appends and waits until it is durable and committed.

@@ -250,6 +250,10 @@ impl LogListener for Forward {
     }
 
     fn refused(&self, _: Offset) {}
+
+    fn is_leader(&self) -> bool {
+        true
+    }
 }
 
 #[test]

@@ -31,6 +31,8 @@ thread_local! {
     pub static NO_UPLOAD_EPOCH_CHECK: Cell<bool> = const { Cell::new(false) };
     /// Another one: a cluster with a mirror keeps giving out the producer ids that its source uses.
     pub static COLLIDING_PRODUCER_IDS: Cell<bool> = const { Cell::new(false) };
+    /// Another one: the controller tells each node that the majority has its time.
+    pub static CONFIRMS_ANY_CLOCK: Cell<bool> = const { Cell::new(false) };
 }
 
 /// A metadata plane without Raft, which applies each command at once.

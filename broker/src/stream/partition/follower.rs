@@ -303,6 +303,7 @@ impl Partition {
         id: SessionId,
         offsets: LeaderOffsets,
     ) -> Result<(), RejectReason> {
+        self.follow_log_start_without_session(id, offsets.log_start);
         let session = self.lock_streaming_session(id)?;
         let mut state = self.state.lock();
         session.next_offset(state.known_leader(), id)?;

@@ -66,7 +66,7 @@ impl Partition {
             self.log
                 .advance_log_start(leader_offsets.log_start, StartReason::Leader);
         }
-        // Also if this replica's own retention has moved it.
+        // Also if the metadata of a tiered topic has moved it.
         session.acked_log_start = self.log.offsets().log_start;
         Some(session.clone())
     }
@@ -86,6 +86,10 @@ impl Partition {
 }
 
 impl LogListener for Partition {
+    fn is_leader(&self) -> bool {
+        self.led_epoch().is_some()
+    }
+
     fn flushed(&self, end: Offset) {
         let (session, due) = {
             let mut state = self.state.lock();

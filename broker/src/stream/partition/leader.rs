@@ -8,6 +8,7 @@ use bytes::Bytes;
 use chronik_base::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
 
 use super::Partition;
+use super::log_start::remove_for_refill;
 use super::purge_holds::advance_purge_hold;
 use super::state::{LeaderRole, ReplicaState};
 use crate::log::{FetchIsolation, LogReadRequest, trim_empty_batch};
@@ -99,7 +100,8 @@ impl Partition {
         let follower_state = limited.as_ref().unwrap_or(follower_state);
         let mut point = resume_point(&leader_log, follower_state, is_eligible);
         let new_start = leader_log.start_for(follower_state);
-        if !self.begin_purge_hold(leader, follower, &point, new_start) {
+        let needs_refill = (self.log).has_unexpired_records_below(follower_state.local_start);
+        if !self.begin_purge_hold(leader, follower, &point, new_start, needs_refill) {
             let has_records = follower_state.flushed_end > follower_state.local_start;
             if has_records && !self.is_log_verified(&mut state) {
                 return Err(NotLeading);
@@ -107,7 +109,7 @@ impl Partition {
             if point.truncate_to > follower_state.local_start {
                 tracing::warn!(
                     topic = %self.topic, partition = %self.index(), %follower, log_end = %point.truncate_to,
-                    "a follower copies the whole partition again, because compaction may have removed tombstones or transaction markers that it lacks"
+                    "a follower copies the whole partition again, because it lacks old records, or tombstones or transaction markers that compaction may have removed"
                 );
             }
             (point.truncate_to, point.start_at) = (Offset::FIRST, new_start);
@@ -344,8 +346,7 @@ impl Partition {
     }
 
     /// The in-sync followers whose log contains `offset`, each with how far it has flushed. Empty if
-    /// this node does not lead. Each replica applies retention by itself, so a follower's log may
-    /// start later than the leader's.
+    /// this node does not lead. The log of a former leader may start later than this one.
     ///
     /// A follower outside the ISR may receive nothing more, and a consumer that reads from it would
     /// wait forever.
@@ -426,9 +427,17 @@ impl Partition {
                 .map(|node| node.epoch)
         };
         let log_end = self.log.offsets().log_end;
-        let ends_leader_epoch = state.leader()?.is_sealed();
+        let is_sealed = state.leader()?.is_sealed();
+        let to_refill = self.follower_to_refill(state.leader()?);
         let (planner, inputs) = state.isr_planner(log_end, lag_max)?;
-        let isr = if ends_leader_epoch {
+        let without_refilled = to_refill.and_then(|follower| {
+            let mut isr = planner.wanted_isr(now, inputs, alive)?;
+            remove_for_refill(&mut isr, follower, inputs.isr.minimum()).then_some(isr)
+        });
+        let ends_leader_epoch = is_sealed || without_refilled.is_some();
+        let isr = if let Some(isr) = without_refilled {
+            isr
+        } else if is_sealed {
             planner.wanted_isr(now, inputs, alive)?
         } else {
             planner.next_proposal(now, inputs, alive)?

@@ -19,6 +19,7 @@ mod follower;
 mod high_watermark;
 mod integrity;
 mod leader;
+mod log_start;
 mod mirror;
 mod mirror_reset;
 mod mirror_state;

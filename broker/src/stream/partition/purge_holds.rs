@@ -12,19 +12,20 @@ use crate::stream::replication::{NotLeading, ResumePoint};
 
 impl Partition {
     /// Holds purging back for a new session. Returns false if the follower must not resume at `point`,
-    /// but has to drop its log and start at `new_start`.
+    /// but has to drop its log and start at `new_start`. It also has to if it `needs_refill` (rule 26).
     pub(super) fn begin_purge_hold(
         &self,
         leader: &LeaderRole,
         follower: NodeId,
         point: &ResumePoint,
         new_start: Offset,
+        needs_refill: bool,
     ) -> bool {
         self.log.with_purge_state(|purge| {
             let drops_log = point.truncate_to < point.start_at;
             let may_resume = drops_log
                 || is_exempt(leader, follower)
-                || purge.may_resume(follower, point.start_at);
+                || (!needs_refill && purge.may_resume(follower, point.start_at));
             let start = if may_resume {
                 point.start_at
             } else {

@@ -389,6 +389,10 @@ impl LogListener for DelayedRefusal {
         append(&self.partition, Acks::Leader, 1).expect("there is room again");
         self.partition.refused(from);
     }
+
+    fn is_leader(&self) -> bool {
+        self.partition.is_leader()
+    }
 }
 
 #[test]

@@ -4,6 +4,7 @@
 
 mod early_send;
 mod link;
+mod log_start;
 mod mirror;
 mod node;
 mod random;

@@ -362,7 +362,7 @@ fn rule_3_a_member_of_the_isr_whose_records_are_all_deleted_keeps_its_end() {
             cluster.produce(0, Acks::All).expect("it is accepted");
         }
         cluster.settle();
-        // Node 2 applies retention before the others.
+        // Node 2 is of a release whose followers apply retention, and is ahead of the others.
         let deleted = cluster.replica(2).expect("it runs");
         deleted
             .log()

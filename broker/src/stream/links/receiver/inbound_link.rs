@@ -150,13 +150,13 @@ impl InboundLink {
             Frame::Progress(partitions) => {
                 for progress in partitions {
                     let session = progress.session;
+                    // Also after a rejection, because a replica with a full disk needs the log start.
+                    let result = self.followers.update_leader_offsets(
+                        session.partition,
+                        session.id,
+                        progress.offsets,
+                    );
                     if !self.is_rejected(session) {
-                        let followers = &self.followers;
-                        let result = followers.update_leader_offsets(
-                            session.partition,
-                            session.id,
-                            progress.offsets,
-                        );
                         self.reject_on_error(session, result);
                     }
                 }
