@@ -17,11 +17,11 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "http",
-        "node latest_offsets kafka mirror coordinator admin client remote logging stream raft log wal metadata security deletion io ids",
+        "node latest_offsets kafka mirror coordinator admin clock client remote logging stream raft log wal metadata security deletion io ids",
     ),
     (
         "node",
-        "console_backend registry kafka mirror coordinator admin remote config datadir stream raft log wal metadata protocol io ids",
+        "console_backend registry kafka mirror coordinator admin clock remote config datadir stream raft log wal metadata protocol io ids",
     ),
     (
         "console_backend",
@@ -45,8 +45,9 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "admin",
-        "coordinator remote config stream raft log metadata security io ids",
+        "clock coordinator remote config stream raft log metadata security io ids",
     ),
+    ("clock", "metadata io ids"),
     (
         "coordinator",
         "config stream log metadata protocol record deletion io ids",

@@ -7,6 +7,8 @@ use std::pin::Pin;
 use chronik_base::ids::{BrokerEpoch, NodeId};
 use uuid::Uuid;
 
+use super::clocks::ClockReport;
+
 /// The message by which a node shows the controller that it is alive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Heartbeat {
@@ -20,6 +22,8 @@ pub struct Heartbeat {
     /// Whether the node's disk is full.
     pub disk_full: bool,
     pub disk: DiskState,
+    /// What the node's system clock shows, in ms since the Unix epoch. Releases up to 0.3 don't say.
+    pub time_ms: Option<i64>,
 }
 
 /// Whether a node's disk answers.
@@ -63,6 +67,8 @@ pub enum HeartbeatReply {
         full_disks: FullDisks,
         /// Whether the controller acts on `Heartbeat::disk`. Those of 0.1 and 0.2 don't.
         reads_disk_state: bool,
+        /// Controllers up to 0.3 compare no clocks, so each node is alone with its own.
+        clocks: ClockReport,
     },
     /// The receiver does not lead the metadata plane.
     NotLeader {

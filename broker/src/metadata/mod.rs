@@ -23,6 +23,7 @@
 //! - [`safety`], [`placement`] and [`fill`]: decisions that are made before a command is proposed
 //! - [`balance`] and [`rebalance`]: a plan that balances the load, and its state while it is executed
 //! - [`heartbeat`] and [`controller`]: failure detection, elections and drains
+//! - [`clocks`]: compares the clocks that heartbeats report
 //! - [`replication_quota`]: the rate limits of replication, which are dynamic settings
 //!
 //! The rules that comments cite by their number are those in `docs/internals/replication.md`.
@@ -36,6 +37,7 @@ pub mod audit;
 mod backup_check;
 pub mod balance;
 mod capability;
+pub mod clocks;
 pub mod codec;
 pub mod command;
 pub mod controller;

@@ -143,6 +143,13 @@ groups:
         annotations:
           summary: 'The disk of {{ $labels.namespace }}/{{ $labels.pod }} takes {{ $value | humanizeDuration }} for an fsync'
           description: Every acknowledged write waits for an fsync. The volume is slow, or shared with other workloads.
+      - alert: ChronikClockWrong
+        expr: max by (namespace, chronik_cluster, pod) (chronik_clock_doubted) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.pod }} does not trust its clock'
+          description: Retention by time is held back, so disks can fill. `chronik cluster status` shows the difference. Set the machine's clock.
       - alert: ChronikReplicationLinkDown
         expr: min by (namespace, chronik_cluster, pod, peer) (chronik_replication_links_up{lane="live", peer_is="follower"}) < 1
         for: 5m

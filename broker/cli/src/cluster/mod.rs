@@ -1,5 +1,6 @@
 //! `chronik cluster`: shows and administers the cluster through the gRPC port of any node.
 
+mod clocks;
 mod connect;
 mod damage;
 mod discover;

@@ -4,6 +4,7 @@ use chronik_base::io::printable::escape;
 use serde::Serialize;
 use tonic::Status;
 
+use super::clocks::ClockRow;
 use super::connect::AdminConnection;
 use super::damage::{DamageRow, damage_rows, damage_table};
 use super::drain::{DrainRow, format_bytes};
@@ -53,6 +54,7 @@ pub(super) struct ClusterStatus {
     unhealthy: Vec<UnhealthyRow>,
     /// The number of all unhealthy partitions.
     unhealthy_total: u32,
+    doubted_clocks: Vec<ClockRow>,
     drains: Vec<DrainRow>,
     /// The running rebalance, or else the last one.
     rebalance: Option<RebalanceRow>,
@@ -140,6 +142,11 @@ impl ClusterStatus {
                 .collect(),
             unhealthy_total: unhealthy.total,
             moves,
+            doubted_clocks: answer
+                .doubted_clocks
+                .into_iter()
+                .map(ClockRow::from)
+                .collect(),
             drains: answer.drains.into_iter().map(DrainRow::from).collect(),
             rebalance: answer.rebalance.map(RebalanceRow::from),
             stop_granted_to: answer.stop.map(|stop| stop.node),
@@ -230,6 +237,7 @@ fn to_text(status: &ClusterStatus) -> String {
             node.node
         )
     }));
+    lines.extend(status.doubted_clocks.iter().map(ClockRow::line));
     lines.extend(
         status
             .object_storage

@@ -53,7 +53,8 @@ pub use self::records::{Assignment, CommittedOffset, OffsetKey};
 use self::shard::GroupCoordinatorShard;
 pub use self::shard::{
     CommitOffsetsRequest, FetchOffsetsRequest, FetchingMember, GroupRequest, ListedGroup,
-    LocalGroup, MirrorRequest, MirroredOffsets, Presence, ShareGroupRequest, StableOffsets,
+    LocalGroup, MirrorRequest, MirroredOffsets, OffsetExpiry, Presence, ShareGroupRequest,
+    StableOffsets,
 };
 pub use self::topic_offsets::TopicOffsets;
 use super::high_watermarks::HighWatermarks;

@@ -13,6 +13,8 @@ pub struct CurrentTime {
     pub monotonic: Duration,
     /// Time of the wall clock in ms since the epoch, for records.
     pub wall_ms: i64,
+    /// The time by which state expires; `None` while nothing may. See [`Clock::expiry_ms`].
+    pub expiry_ms: Option<i64>,
 }
 
 impl CurrentTime {
@@ -20,7 +22,22 @@ impl CurrentTime {
         Self {
             monotonic: clock.monotonic(),
             wall_ms: clock.wall_ms(),
+            expiry_ms: clock.expiry_ms(),
         }
+    }
+
+    /// How much time is known to have passed since a time of the wall clock, ms.
+    pub(crate) fn known_age_ms(self, since_ms: i64) -> Option<i64> {
+        Some(self.expiry_ms?.saturating_sub(since_ms).max(0))
+    }
+
+    /// Lets time pass on all clocks.
+    #[cfg(test)]
+    pub(crate) fn advance(&mut self, time: Duration) {
+        let ms = time.as_millis() as i64;
+        self.monotonic += time;
+        self.wall_ms += ms;
+        self.expiry_ms = self.expiry_ms.map(|it| it + ms);
     }
 }
 

@@ -238,7 +238,7 @@ impl TransactionShard {
             // Compaction may have removed the records between two ongoing transactions.
             let deadline =
                 deadline.filter(|_| self.transactions[&id].start_ms == metadata.start_ms);
-            let age_ms = now.wall_ms.saturating_sub(metadata.start_ms).max(0);
+            let age_ms = now.known_age_ms(metadata.start_ms).unwrap_or(0);
             let remaining_ms = i64::from(metadata.timeout_ms).saturating_sub(age_ms).max(0);
             let remaining = Duration::from_millis(remaining_ms as u64);
             self.deadlines
@@ -310,8 +310,8 @@ impl TransactionShard {
 
     fn expire_ids(&mut self, now: CurrentTime) {
         let expired = self.transactions.iter().filter(|(_, metadata)| {
-            let unused_ms = now.wall_ms.saturating_sub(metadata.update_ms);
-            !metadata.state.is_open() && unused_ms >= self.options.id_expiration_ms
+            let unused_ms = now.known_age_ms(metadata.update_ms);
+            !metadata.state.is_open() && unused_ms >= Some(self.options.id_expiration_ms)
         });
         let expired: Vec<_> = expired
             .map(|(id, _)| id.clone())

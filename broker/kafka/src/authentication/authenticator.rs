@@ -237,7 +237,7 @@ impl SaslAcceptor {
             nonce: &URL_SAFE_NO_PAD.encode(rand::random::<[u8; 24]>()),
             keys: keys.as_deref(),
             token_rules: &self.config.token_rules,
-            now_ms: self.broker.clock.wall_ms(),
+            now_ms: self.broker.clock.system_ms(),
         };
         exchange.step(token, &context)
     }

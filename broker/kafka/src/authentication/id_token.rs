@@ -35,7 +35,7 @@ impl SaslAcceptor {
 
     fn check_id_token_now(&self, tokens: &ProviderTokens<'_>) -> Result<(), FailureCause> {
         let keys = self.keys.current().ok_or(FailureCause::NoKeySet)?;
-        let now_ms = self.broker.clock.wall_ms();
+        let now_ms = self.broker.clock.system_ms();
         Jwt::verify(tokens.id_token, &keys)
             .and_then(|token| check_claims(&token, tokens, &self.config.token_rules, now_ms))
             .map_err(FailureCause::Token)

@@ -211,7 +211,7 @@ impl SaslAcceptor {
             nonce: "",
             keys: None,
             token_rules: &self.config.token_rules,
-            now_ms: self.broker.clock.wall_ms(),
+            now_ms: self.broker.clock.system_ms(),
         };
         let step = Exchange::new(SaslMechanism::Plain).step(message.as_bytes(), &context);
         (step, credentials)

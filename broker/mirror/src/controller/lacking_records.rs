@@ -88,7 +88,7 @@ impl Worker {
         let leaders = self.nodes.leader_reports(image, &ids).await;
         let source_admin = self.source_admin(mirror).await?;
         let source = source_admin.cluster(None).await?;
-        let now_ms = self.context().clock.wall_ms();
+        let now_ms = self.context().clock.expiry_ms().unwrap_or(0);
         Ok(compare_log_starts(&source_admin, &source, topics, &leaders, now_ms).await)
     }
 }

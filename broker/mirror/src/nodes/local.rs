@@ -71,7 +71,7 @@ impl MirrorPeerService {
     async fn retention_report(&self, partition: &Partition) -> RetentionReport {
         let (context, offsets) = (&self.context, partition.offsets());
         let config = (context.settings).topic(&context.metadata.image(), partition.topic());
-        let now_ms = context.clock.wall_ms();
+        let now_ms = context.clock.expiry_ms().unwrap_or(0);
         let oldest_ms = Retention::of(&config).oldest_ms(now_ms);
         let mut expired_end = offsets.log_start;
         if let Some(oldest_ms) = oldest_ms.filter(|_| offsets.local_start <= offsets.log_start) {

@@ -57,12 +57,13 @@ impl Limits {
     }
 
     /// The end of the last expired object. `objects` are the oldest ones above the log start, and
-    /// `total_bytes` is the size of the log from the first of them on.
+    /// `total_bytes` is the size of the log from the first of them on. Without a time for expiry, none
+    /// expires by its age.
     fn expired_objects(
         self,
         objects: &[ObjectEntry],
         mut total_bytes: u64,
-        now_ms: i64,
+        now_ms: Option<i64>,
     ) -> Option<Offset> {
         let expired = objects.iter().take_while(|object| {
             let has_timestamps = object.max_timestamp >= 0;
@@ -72,7 +73,8 @@ impl Limits {
                 object.uploaded_ms
             };
             total_bytes = total_bytes.saturating_sub(object.bytes());
-            self.expires(now_ms.saturating_sub(newest_ms).max(0) as u64, total_bytes)
+            let age_ms = now_ms.map_or(0, |ms| ms.saturating_sub(newest_ms).max(0));
+            self.expires(age_ms as u64, total_bytes)
         });
         expired.last().map(|object| object.end)
     }
@@ -248,7 +250,7 @@ impl Retention {
         if let Some(at) = record.manifest.filter(|_| record.end > log_start) {
             // Records that are both here and there count once.
             let local_bytes = log.bytes_from(record.end);
-            let now_ms = self.context.clock.wall_ms();
+            let now_ms = self.context.clock.expiry_ms();
             let expired = |objects: &[ObjectEntry], remote_bytes: u64| {
                 limits.expired_objects(objects, remote_bytes + local_bytes, now_ms)
             };

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_base::ids::NodeId;
+use chronik_base::io::clock::Clock as _;
 use chronik_core::metadata::{
     ClusterVersion, FullDisks, Image, Member, Node, RaftStatus, TargetRole, Topic, VotingRole,
     leaders_left,
@@ -15,6 +16,7 @@ use super::proto::{self, RaftRole};
 use super::rebalance_reports::describe_rebalance;
 use super::replica_sizes::ReplicaSizes;
 use super::service::AdminService;
+use crate::clock::{ClockState, DoubtedClock};
 
 /// Describes the Raft group. The members come from the image, their progress from `status`.
 pub fn raft_group(image: &Image, status: &RaftStatus) -> proto::RaftGroup {
@@ -161,6 +163,20 @@ pub fn stop_grant(image: &Image) -> Option<proto::StopGrant> {
     })
 }
 
+fn doubted_clock(clock: &DoubtedClock) -> proto::DoubtedClock {
+    let doubt = match clock.state {
+        ClockState::Wrong => proto::ClockDoubt::Wrong,
+        ClockState::Disputed => proto::ClockDoubt::Disputed,
+        ClockState::Stepped => proto::ClockDoubt::Stepped,
+        ClockState::Unconfirmed | ClockState::Trusted => proto::ClockDoubt::Unspecified,
+    };
+    proto::DoubtedClock {
+        node: clock.node.get(),
+        doubt: doubt.into(),
+        ahead_ms: clock.ahead_ms,
+    }
+}
+
 impl AdminService {
     /// Describes the whole cluster, including its drains and its rebalance.
     pub(super) async fn cluster_description(&self) -> proto::DescribeClusterResponse {
@@ -195,6 +211,9 @@ impl AdminService {
             widest_topic: widest_topic(&image),
             rebalance: describe_rebalance(&image, &sizes),
             object_storage,
+            doubted_clocks: (self.options.clock.doubted_clocks(self.options.node).iter())
+                .map(doubted_clock)
+                .collect(),
         }
     }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use chronik_base::ids::NodeId;
+use chronik_base::io::clock::Clock as _;
 use futures::Stream;
 use tonic::Status;
 

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use chronik_base::io::clock::Clock as _;
 use chronik_config::RemoteConfig;
 use chronik_core::metadata::{BackupCheck, BackupRecord, Capability, Image, Timeline};
 use chronik_remote::keys;

@@ -5,7 +5,6 @@ use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 
 use chronik_base::ids::NodeId;
-use chronik_base::io::clock::Clock;
 use chronik_config::{Settings, check_file};
 use chronik_core::log::LogDirs;
 use chronik_core::metadata::quorum::QuorumView;
@@ -42,7 +41,7 @@ pub struct AdminOptions {
     /// The UUID of the node's data directory.
     pub directory: Uuid,
     /// A clock that started with the process. It gives the process's uptime.
-    pub clock: Arc<dyn Clock>,
+    pub clock: Arc<crate::clock::NodeClock>,
     /// This node's access to the metadata and to its Raft group.
     pub metadata: Arc<dyn Membership>,
     /// Asks the Raft leader how far the members are.

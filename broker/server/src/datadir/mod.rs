@@ -11,6 +11,7 @@
 mod clean_shutdown;
 mod files;
 mod identity;
+pub mod known_time;
 mod list;
 mod quorum_recovery;
 #[cfg(test)]

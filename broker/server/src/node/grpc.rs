@@ -40,6 +40,7 @@ use crate::admin::proto::admin_server::AdminServer;
 use crate::admin::{
     AdminOptions, AdminService, CallerAuthenticator, ClaimedIdentity, GrpcNodes, LeaderView,
 };
+use crate::clock::NodeClock;
 use crate::console_backend::{ConsoleServer, ConsoleService};
 
 /// The admin service behind the check of the caller's certificate. Without mutual TLS, it accepts
@@ -196,7 +197,7 @@ impl GrpcServer {
     pub(super) fn serve_admin(
         &self,
         local_node: &LocalNode,
-        io: &Io,
+        (io, clock): (&Io, &Arc<NodeClock>),
         raft: &Arc<RaftNode>,
         partitions: &Arc<ReplicaManager>,
         settings: &Arc<Settings>,
@@ -211,7 +212,7 @@ impl GrpcServer {
         let service = AdminService::new(AdminOptions {
             node: local_node.node,
             directory: local_node.directory,
-            clock: io.clock.clone(),
+            clock: clock.clone(),
             metadata: raft.clone(),
             quorum: quorum.clone(),
             replicas: partitions.clone(),
@@ -399,7 +400,7 @@ mod tests {
         let service = AdminService::new(AdminOptions {
             node: local_node.node,
             directory: local_node.directory,
-            clock: Arc::new(SystemClock::start()),
+            clock: NodeClock::new(Arc::new(SystemClock::start()), None),
             metadata: member.clone(),
             quorum: member,
             replicas: Arc::new(NoReplicas),

@@ -25,6 +25,7 @@ use super::addresses::AdvertisedAddresses;
 use super::storage::Storage;
 use super::tasks::TaskResult;
 use super::{DiskWatchdog, METADATA_PLANE_ENDED, NodeError, failed, refused, upgrade};
+use crate::clock::{NodeClock, TimedHeartbeats};
 use crate::datadir::DataDir;
 
 /// How long an orderly shutdown waits until other nodes lead this node's partitions. A cluster with
@@ -162,6 +163,7 @@ impl LocalDisk for NodeDisk {
 /// the same node id or the node was removed.
 pub(super) async fn send_heartbeats(
     raft: Arc<RaftNode>,
+    clock: Arc<NodeClock>,
     node: Node,
     epoch: BrokerEpoch,
     options: ControllerOptions,
@@ -169,7 +171,12 @@ pub(super) async fn send_heartbeats(
     stop: CancellationToken,
 ) -> TaskResult {
     // The Raft node is both the metadata plane and the connection for the heartbeats.
-    let heartbeats = controller::send_heartbeats(raft.clone(), raft, &node, epoch, &options, &disk);
+    let link = Arc::new(TimedHeartbeats {
+        link: raft.clone(),
+        plane: raft.clone(),
+        clock,
+    });
+    let heartbeats = controller::send_heartbeats(raft, link, &node, epoch, &options, &disk);
     stop.run_until_cancelled(heartbeats)
         .await
         .map_or(Ok(()), |superseded| Err(superseded.into()))

@@ -41,6 +41,7 @@ mod storage;
 pub(crate) mod tasks;
 #[cfg(test)]
 mod tests;
+mod timekeeping;
 mod upgrade;
 
 use std::sync::Arc;
@@ -92,6 +93,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::admin::{AdminService, ObjectStorage};
+use crate::clock::NodeClock;
 use crate::console_backend::{BackendOptions, ConsolePort, ConsoleService, NodeBackend};
 use crate::datadir::{DataDir, DataDirs};
 
@@ -175,7 +177,7 @@ pub struct Planes {
     /// The addresses that other nodes use to connect to this node.
     pub addresses: AdvertisedAddresses,
     settings: Arc<Settings>,
-    clock: Arc<dyn Clock>,
+    pub clock: Arc<NodeClock>,
     network: Arc<dyn Network>,
     console_route: ConsoleRoute,
     registry_route: RegistryRoute,
@@ -221,6 +223,7 @@ impl Planes {
             remote: store,
             mirror: mirror_setup,
         } = options;
+        let clock = timekeeping::guard_clock(&mut io, &dir);
         let disk_monitor = DiskMonitor::new(io.clock.clone());
         io.disk = Arc::new(WatchedDisk::new(io.disk, disk_monitor.clone()));
         let disk = DiskWatchdog::new(disk_monitor, None);
@@ -291,6 +294,7 @@ impl Planes {
         registration_tasks.spawn("send heartbeats to the controller", |stop| {
             lifecycle::send_heartbeats(
                 raft.clone(),
+                clock.clone(),
                 registration,
                 epoch,
                 controller_options(&settings),
@@ -301,6 +305,8 @@ impl Planes {
                 stop,
             )
         });
+
+        timekeeping::save_known_time(clock.clone(), &dir, &mut registration_tasks);
 
         let mut publisher =
             EndpointPublisher::new(raft.clone(), settings.config(), epoch, endpoints);
@@ -386,8 +392,14 @@ impl Planes {
             remote.as_ref().map(|it| it.reader.clone()),
         );
         grpc_server.serve_coordinators(&local_node, &coordinators);
-        let (admin, quorum) =
-            grpc_server.serve_admin(&local_node, &io, &raft, &partitions, &settings, load);
+        let (admin, quorum) = grpc_server.serve_admin(
+            &local_node,
+            (&io, &clock),
+            &raft,
+            &partitions,
+            &settings,
+            load,
+        );
         let mut mirror_tasks = TaskGroup::new();
         let mirroring = mirror::start(
             mirror_setup,
@@ -420,7 +432,7 @@ impl Planes {
             link_metrics,
             addresses,
             settings,
-            clock: io.clock,
+            clock,
             network: io.network,
             console_route: grpc_server.console.clone(),
             registry_route: grpc_server.registry.clone(),

@@ -5,6 +5,7 @@ use chronik_base::ids::NodeId;
 use prost::Message as _;
 
 use super::{DecodeError, directory_from, directory_to};
+use crate::metadata::clocks::{ClockConsensus, ClockReport};
 use crate::metadata::heartbeat::{DiskState, Heartbeat, HeartbeatReply};
 use crate::metadata::proto;
 
@@ -16,6 +17,7 @@ pub fn encode_heartbeat(heartbeat: &Heartbeat) -> Vec<u8> {
         applied,
         disk_full,
         disk,
+        time_ms,
     } = heartbeat;
     let disk = match disk {
         DiskState::Working => proto::DiskState::Working,
@@ -31,6 +33,7 @@ pub fn encode_heartbeat(heartbeat: &Heartbeat) -> Vec<u8> {
         applied: *applied,
         disk_full: *disk_full,
         disk: disk.into(),
+        time_ms: *time_ms,
     }
     .encode_to_vec()
 }
@@ -43,6 +46,7 @@ pub fn decode_heartbeat(bytes: Bytes) -> Result<Heartbeat, DecodeError> {
         epoch: message.epoch.try_into()?,
         applied: message.applied,
         disk_full: message.disk_full,
+        time_ms: message.time_ms,
         disk: match message.disk() {
             proto::DiskState::Working => DiskState::Working,
             proto::DiskState::Slow => DiskState::Slow,
@@ -59,10 +63,21 @@ pub fn encode_reply(reply: &HeartbeatReply) -> Vec<u8> {
             fenced,
             full_disks,
             reads_disk_state,
+            clocks,
         } => Kind::Alive(proto::Alive {
             fenced: *fenced,
             reads_disk_state: *reads_disk_state,
             full_disks: full_disks.iter().map(|node| node.get()).collect(),
+            majority_time_ms: match clocks.consensus {
+                ClockConsensus::Majority(time_ms) => Some(time_ms),
+                ClockConsensus::Alone | ClockConsensus::Disputed => None,
+            },
+            clock_errors: (clocks.errors_ms.iter())
+                .map(|(node, ms)| proto::ClockError {
+                    node: node.get(),
+                    ahead_ms: *ms,
+                })
+                .collect(),
         }),
         HeartbeatReply::NotLeader { leader } => Kind::NotLeader(proto::NotLeader {
             leader: leader.map(NodeId::get),
@@ -83,7 +98,10 @@ pub fn decode_reply(bytes: Bytes) -> Result<HeartbeatReply, DecodeError> {
                 fenced,
                 full_disks,
                 reads_disk_state,
+                majority_time_ms,
+                clock_errors,
             }) => HeartbeatReply::Alive {
+                clocks: clock_report_from(majority_time_ms, &clock_errors)?,
                 fenced,
                 reads_disk_state,
                 full_disks: full_disks
@@ -97,6 +115,24 @@ pub fn decode_reply(bytes: Bytes) -> Result<HeartbeatReply, DecodeError> {
             Kind::Superseded(proto::Superseded {}) => HeartbeatReply::Superseded,
         },
     )
+}
+
+fn clock_report_from(
+    majority_time_ms: Option<i64>,
+    errors: &[proto::ClockError],
+) -> Result<ClockReport, DecodeError> {
+    let error = |it: &proto::ClockError| Ok((it.node.try_into()?, it.ahead_ms));
+    Ok(ClockReport {
+        consensus: match majority_time_ms {
+            Some(time_ms) => ClockConsensus::Majority(time_ms),
+            None if errors.is_empty() => ClockConsensus::Alone,
+            None => ClockConsensus::Disputed,
+        },
+        errors_ms: errors
+            .iter()
+            .map(error)
+            .collect::<Result<_, DecodeError>>()?,
+    })
 }
 
 #[cfg(test)]
@@ -115,17 +151,25 @@ mod tests {
             applied: 99,
             disk_full: true,
             disk: DiskState::Stalled,
+            time_ms: Some(0),
         };
         assert_eq!(
             decode_heartbeat(encode_heartbeat(&heartbeat).into()).expect("what was encoded"),
             heartbeat
         );
-        let replies = [
-            HeartbeatReply::Alive {
-                fenced: true,
-                reads_disk_state: true,
-                full_disks: [NodeId::new(0), NodeId::new(4)].into(),
+        let alive = |consensus, errors: &[(NodeId, i64)]| HeartbeatReply::Alive {
+            fenced: true,
+            reads_disk_state: true,
+            full_disks: [NodeId::new(0), NodeId::new(4)].into(),
+            clocks: ClockReport {
+                consensus,
+                errors_ms: errors.iter().copied().collect(),
             },
+        };
+        let replies = [
+            alive(ClockConsensus::Alone, &[]),
+            alive(ClockConsensus::Majority(0), &[(NodeId::new(1), -7)]),
+            alive(ClockConsensus::Disputed, &[(NodeId::new(1), 7)]),
             HeartbeatReply::NotLeader { leader: None },
             HeartbeatReply::NotLeader {
                 leader: Some(NodeId::new(2)),

@@ -141,6 +141,8 @@ pub async fn send_heartbeats(
             },
             disk_full: disk.is_full(),
             disk: state,
+            // The link reads the clock, when it sends.
+            time_ms: None,
         };
         let leader = leader_hint.take().or_else(|| plane.leader());
         let sends = receivers(&image, leader, state).into_iter();

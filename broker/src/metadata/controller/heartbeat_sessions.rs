@@ -12,6 +12,7 @@ use std::time::Duration;
 use chronik_base::ids::{BrokerEpoch, NodeId};
 
 use super::ControllerOptions;
+use crate::metadata::clocks::ClockReadings;
 use crate::metadata::heartbeat::{DiskState, FullDisks, Heartbeat, HeartbeatReply};
 use crate::metadata::image::Image;
 
@@ -76,6 +77,7 @@ pub struct HeartbeatSessions {
     nodes: BTreeMap<NodeId, HeartbeatSession>,
     /// When `next_actions` was last called.
     last_poll: Duration,
+    clocks: ClockReadings,
 }
 
 impl HeartbeatSessions {
@@ -85,6 +87,7 @@ impl HeartbeatSessions {
             local,
             nodes: BTreeMap::new(),
             last_poll: now,
+            clocks: ClockReadings::default(),
         };
         sessions.update_image(image, now);
         for session in sessions
@@ -136,6 +139,7 @@ impl HeartbeatSessions {
             applied,
             disk_full,
             disk,
+            time_ms,
         } = *heartbeat;
         let Some(node) = image.node(id).filter(|node| node.epoch >= epoch) else {
             // A newer registration than this image shows is valid, unless the image should already
@@ -147,6 +151,7 @@ impl HeartbeatSessions {
                     fenced: false,
                     reads_disk_state: true,
                     full_disks: self.full_disks(),
+                    clocks: self.clocks.report(now),
                 }
             } else {
                 HeartbeatReply::Superseded
@@ -154,6 +159,9 @@ impl HeartbeatSessions {
         };
         if node.epoch != epoch || node.directory != directory {
             return HeartbeatReply::Superseded;
+        }
+        if let Some(time_ms) = time_ms {
+            self.clocks.record(id, time_ms, now);
         }
         if let Some(session) = self
             .nodes
@@ -176,6 +184,7 @@ impl HeartbeatSessions {
             fenced: node.fenced,
             reads_disk_state: true,
             full_disks: self.full_disks(),
+            clocks: self.clocks.report(now),
         }
     }
 

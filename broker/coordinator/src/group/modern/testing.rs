@@ -34,6 +34,7 @@ impl TestContext {
             now: CurrentTime {
                 monotonic: Duration::ZERO,
                 wall_ms: 1_700_000_000_000,
+                expiry_ms: Some(1_700_000_000_000),
             },
             timers: GroupTimers::default(),
             records: Vec::new(),
@@ -61,8 +62,7 @@ impl TestContext {
 
     /// Advances the clock, and then fires the timers that are due.
     pub(crate) fn advance(&mut self, group: &mut impl ModernGroup, time: Duration) {
-        self.now.monotonic += time;
-        self.now.wall_ms += time.as_millis() as i64;
+        self.now.advance(time);
         while let Some(GroupTimer::Modern(_, timer)) = self.timers.pop_due(self.now.monotonic) {
             self.call(|cx| group.on_timer(cx, timer));
         }

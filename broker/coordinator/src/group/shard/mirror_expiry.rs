@@ -8,6 +8,7 @@ use std::sync::Arc;
 use chronik_protocol::ErrorCode;
 
 use super::GroupCoordinatorShard;
+use super::offset_expiry::{ExpiredOffsets, OffsetExpiry};
 use crate::group::modern::GroupError;
 use crate::group::records::{MirrorMark, MirrorRole};
 use crate::group::share::{HAS_SHARE_STATE, ShareGroup, StateChange, StateRequest};
@@ -25,7 +26,7 @@ pub enum Presence {
 impl GroupCoordinatorShard {
     fn is_retained(&self, mark: &MirrorMark, now: CurrentTime) -> bool {
         let retention_ms = self.options.offsets_retention.as_millis() as i64;
-        now.wall_ms.saturating_sub(mark.timestamp_ms) < retention_ms
+        (now.known_age_ms(mark.timestamp_ms)).is_none_or(|age_ms| age_ms < retention_ms)
     }
 
     pub(super) fn presence(&self, mirror: u64, id: &str, now: CurrentTime) -> Option<Presence> {
@@ -84,7 +85,12 @@ impl GroupCoordinatorShard {
         }
         match entry.group.validate_deletion() {
             Ok(()) => {
-                self.write_group_deletion(id, None, now);
+                self.expire(
+                    id,
+                    ExpiredOffsets::Group,
+                    OffsetExpiry::MissingAtSource,
+                    now,
+                );
                 Ok(None)
             }
             Err(HAS_SHARE_STATE) => {

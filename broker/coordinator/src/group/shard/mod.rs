@@ -17,6 +17,7 @@ mod groups;
 mod mirror;
 mod mirror_expiry;
 mod modern;
+mod offset_expiry;
 mod offsets;
 mod requests;
 mod share;
@@ -39,6 +40,7 @@ use uuid::Uuid;
 use self::group::Group;
 pub use self::mirror::{LocalGroup, MirrorRequest, MirroredOffsets};
 pub use self::mirror_expiry::Presence;
+pub use self::offset_expiry::OffsetExpiry;
 pub use self::requests::{
     CommitOffsetsRequest, FetchOffsetsRequest, FetchingMember, GroupRequest, ListedGroup,
     StableOffsets,

@@ -1,4 +1,4 @@
-//! Requests about committed offsets, and their expiration.
+//! Requests about committed offsets.
 
 use std::sync::Arc;
 
@@ -155,35 +155,5 @@ impl GroupCoordinatorShard {
             let keys = topics.iter().flat_map(|it| entry.offsets.keys_of_topic(it));
             delete_offsets(&mut self.writes, id, keys.collect());
         }
-    }
-
-    /// Deletes the offsets whose retention time is over, and the groups that have neither members
-    /// nor offsets.
-    pub(super) fn expire_offsets(&mut self, now: CurrentTime) {
-        let retention = self.options.offsets_retention;
-        self.expire_marks(now);
-        let mut unused_groups = Vec::new();
-        for (id, entry) in &self.groups {
-            if self.is_kept_by_mark(id, now) {
-                continue;
-            }
-            let retained_since = |key: &OffsetKey, value: &CommittedOffset| {
-                entry.group.offset_retained_since_ms(&key.topic, value)
-            };
-            let expired = entry
-                .offsets
-                .expired(now.wall_ms, retention, retained_since);
-            let all_expired =
-                expired.len() == entry.offsets.committed_count() && !entry.offsets.has_changes();
-            if entry.group.is_unused() && all_expired {
-                unused_groups.push(id.clone());
-            } else {
-                delete_offsets(&mut self.writes, id, expired);
-            }
-        }
-        for id in &unused_groups {
-            self.write_group_deletion(id, None, now);
-        }
-        self.schedule_expiration(now);
     }
 }

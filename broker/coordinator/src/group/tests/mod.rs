@@ -86,6 +86,7 @@ impl Harness {
         let now = CurrentTime {
             monotonic: Duration::from_secs(1000),
             wall_ms: 1_700_000_000_000,
+            expiry_ms: Some(1_700_000_000_000),
         };
         let mut harness = Self {
             shard: shard(&options, &settings, 0),
@@ -174,7 +175,7 @@ impl Harness {
     }
 
     fn set_time(&mut self, at: Duration) {
-        self.now.wall_ms += at.saturating_sub(self.now.monotonic).as_millis() as i64;
+        self.now.advance(at.saturating_sub(self.now.monotonic));
         self.now.monotonic = at;
     }
 

@@ -315,6 +315,21 @@ fn a_client_may_choose_the_retention_of_its_commit() {
 }
 
 #[test]
+fn no_offset_expires_while_the_node_does_not_know_the_time() {
+    let mut h = Harness::new();
+    h.commit("g", -1, "", 1).expect("committed");
+    h.now.expiry_ms = None;
+    h.advance(2 * ALMOST_WEEK);
+    assert_eq!(h.committed("g", "t"), Some(1));
+    let counted = || chronik_base::deletion::total("offsets_retention").items;
+    let before = counted();
+    h.now.expiry_ms = Some(h.now.wall_ms);
+    h.advance(Duration::from_secs(601));
+    assert_eq!(h.committed("g", "t"), None);
+    assert!(counted() > before);
+}
+
+#[test]
 fn every_offset_is_listed_and_counted() {
     let mut h = Harness::new();
     let (leader, generation) = h.stable_group("g");

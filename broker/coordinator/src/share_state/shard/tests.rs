@@ -11,6 +11,7 @@ use crate::share_state::state::tests::any_state;
 const NOW: CurrentTime = CurrentTime {
     monotonic: Duration::ZERO,
     wall_ms: 1000,
+    expiry_ms: Some(1000),
 };
 
 fn key(partition: i32) -> SharePartitionKey {

@@ -84,6 +84,7 @@ impl Harness {
             now: CurrentTime {
                 monotonic: Duration::ZERO,
                 wall_ms: 1000,
+                expiry_ms: Some(1000),
             },
             log: Vec::new(),
         };
@@ -177,8 +178,7 @@ impl Harness {
     }
 
     fn advance(&mut self, time: Duration) {
-        self.now.monotonic += time;
-        self.now.wall_ms += time.as_millis() as i64;
+        self.now.advance(time);
         self.shard.fire_timers(self.now);
     }
 
@@ -420,6 +420,17 @@ fn only_ids_without_an_open_transaction_expire() {
         Err(InvalidProducerIdMapping)
     );
     assert_eq!(h.committed(), None);
+}
+
+#[test]
+fn no_id_expires_while_the_node_does_not_know_the_time() {
+    let mut h = in_state(TransactionState::Ongoing);
+    h.send(end(producer(1, 5), Commit, V1));
+    h.settle();
+    h.now.expiry_ms = None;
+    h.advance(Duration::from_hours(365 * 24));
+    h.settle();
+    assert!(h.committed().is_some());
 }
 
 #[test]

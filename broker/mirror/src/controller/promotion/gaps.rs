@@ -52,9 +52,10 @@ impl PromotionCheck<'_> {
     }
 
     async fn record_gaps(&self, seen: &Observation) -> Gaps {
-        let (source_admin, now_ms) = (self.source_admin, self.nodes.local.context.clock.wall_ms());
+        // A node that does not know the time takes no record for expired.
+        let now_ms = self.nodes.local.context.clock.expiry_ms().unwrap_or(0);
         let starts = compare_log_starts(
-            source_admin,
+            self.source_admin,
             &seen.source,
             self.topics,
             &seen.leaders,

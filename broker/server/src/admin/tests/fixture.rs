@@ -200,7 +200,7 @@ impl Cluster {
                 AdminService::new(AdminOptions {
                     node: id(number),
                     directory: node(number).directory,
-                    clock: Arc::new(SystemClock::start()),
+                    clock: crate::clock::NodeClock::new(Arc::new(SystemClock::start()), None),
                     quorum: Arc::new(LeaderView::new(member.clone(), nodes.clone())),
                     metadata: member,
                     replicas: replicas.clone(),

@@ -1,6 +1,7 @@
 //! The metrics of a node, collected for each request to `/metrics`. `docs/reference/metrics.md`
 //! describes all of them, and a process test compares that page with a running node.
 
+mod clock;
 mod cluster;
 mod damage;
 mod data_dirs;
@@ -76,6 +77,7 @@ impl NodeMetrics {
             planes.disk_watchdogs(),
         )));
         registry.register_collector(Box::new(storage::RaftCollector::new(&planes.raft)));
+        registry.register_collector(Box::new(clock::ClockCollector(planes.clock.clone())));
         if let Some(storage) = planes.object_storage.clone() {
             registry.register_collector(Box::new(object_storage::ObjectStorageCollector(storage)));
         }

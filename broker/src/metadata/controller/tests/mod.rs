@@ -13,6 +13,7 @@ use tokio::sync::{broadcast, watch};
 use super::decisions::{Controller, ControllerAction, ControllerTask};
 use super::drain_planner::{DrainBlocker, drain_blocker, next_drain_moves};
 use super::*;
+use crate::metadata::clocks::ClockReport;
 use crate::metadata::heartbeat::{
     DiskState, FullDisks, Heartbeat, HeartbeatFuture, HeartbeatLink, HeartbeatReply, HeartbeatSink,
 };
@@ -142,6 +143,7 @@ fn heartbeat(id: i32) -> Heartbeat {
         applied: 0,
         disk_full: false,
         disk: DiskState::Working,
+        time_ms: None,
     }
 }
 
@@ -233,6 +235,7 @@ fn a_fenced_node_that_is_heard_comes_back_once_it_knows_that_it_was_fenced() {
         HeartbeatReply::Alive {
             fenced: true,
             reads_disk_state: true,
+            clocks: ClockReport::default(),
             full_disks: FullDisks::new(),
         }
     );
@@ -277,6 +280,7 @@ fn a_heartbeat_of_another_registration_is_superseded_unless_it_is_newer_than_the
     let alive = HeartbeatReply::Alive {
         fenced: false,
         reads_disk_state: true,
+        clocks: ClockReport::default(),
         full_disks: FullDisks::new(),
     };
     let cases = [

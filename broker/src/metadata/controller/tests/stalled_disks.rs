@@ -147,6 +147,7 @@ impl HeartbeatLink for EarlierController {
                     .any(|it| it[1].0 - it[0].0 > max_silence),
                 full_disks: FullDisks::new(),
                 reads_disk_state: false,
+                clocks: ClockReport::default(),
             }
         } else {
             HeartbeatReply::NotLeader { leader: None }
