@@ -32,6 +32,7 @@ pub mod cluster;
 pub mod command;
 pub mod console;
 pub mod exposition;
+pub mod fake_clock;
 pub mod java;
 pub mod link_proxy;
 pub mod memory_cgroup;

@@ -115,6 +115,12 @@ impl Checker {
         .unwrap_or(0)
     }
 
+    /// The end of the records that administrators have deleted.
+    pub(super) fn deleted_end(&self, partition: TopicPartition) -> i64 {
+        self.with_partition(partition, |partition| partition.deleted_end)
+            .unwrap_or(0)
+    }
+
     /// Whether batches may have been deleted from the log.
     pub(super) fn has_deleted(&self, partition: TopicPartition) -> bool {
         self.with_partition(partition, |partition| {

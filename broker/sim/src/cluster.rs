@@ -13,8 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use super::checker::{Checker, RecordValue, read_records};
 use super::machine::{Machine, ServingNode, SimEnvironment};
-use super::object_storage::StorePlan;
-use super::scenario::{CleanupPolicy, TopicPlan};
+use super::scenario::{CleanupPolicy, Scenario, TopicPlan};
 use super::trace::note;
 
 /// How long an administrator waits for a response.
@@ -150,7 +149,7 @@ impl Cluster {
                 name: plan.name.clone(),
                 id,
                 assignment,
-                configs: configs(plan, self.env.scenario.store.as_ref()),
+                configs: configs(plan, &self.env.scenario),
             };
             // Even without a response, the topic may have been created. So look into the image.
             let outcome = self.propose(Command::CreateTopic(topic)).await;
@@ -477,13 +476,15 @@ pub(super) fn read_all(
     Ok(records)
 }
 
-fn configs(plan: &TopicPlan, store: Option<&StorePlan>) -> Vec<(String, String)> {
+fn configs(plan: &TopicPlan, scenario: &Scenario) -> Vec<(String, String)> {
+    let store = scenario.store.as_ref();
     let mut configs = Vec::new();
     if let Some(ms) = plan.segment_ms {
         configs.push(("segment.ms", ms.to_string()));
     }
     match plan.cleanup {
         CleanupPolicy::Never => configs.push(("retention.ms", "-1".to_owned())),
+        CleanupPolicy::Retention if scenario.has_wrong_clock && store.is_none() => {}
         CleanupPolicy::Retention => configs.push(("retention.bytes", "5000".to_owned())),
         CleanupPolicy::Compaction => configs.push(("cleanup.policy", "compact".to_owned())),
     }

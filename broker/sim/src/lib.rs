@@ -15,6 +15,7 @@
 //! - `batches`: record batches, as clients and checkers read them
 //! - `checker` and `views`: the rules that must hold
 //! - `absences`: runs in which a node is away for longer than records and producers are kept
+//! - `wrong_clock`: one node's clock is far off, and records must expire by the true time
 //! - `disk_faults`: disks that are slow or hang, and what the cluster must do then
 //! - `data_dirs`: nodes with several data directories, which fail and exchange replicas
 //! - `damage`: runs in which synced files are damaged
@@ -52,6 +53,7 @@ mod tests;
 mod trace;
 mod views;
 mod voters;
+mod wrong_clock;
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -233,6 +235,16 @@ async fn run_workload(cluster: &Arc<Cluster>) -> Result<(), String> {
         cluster.create_topic(plan).await;
     }
     disk_faults::run_trial(cluster).await?;
+    tokio::select! {
+        biased;
+        Err(violation) = wrong_clock::run(cluster) => Err(violation),
+        result = run_load(cluster) => result,
+    }
+}
+
+/// The load with faults, the recovery and the final checks, on a cluster that has its topics.
+async fn run_load(cluster: &Arc<Cluster>) -> Result<(), String> {
+    let scenario = cluster.env.scenario.clone();
     if let Some(plan) = scenario.coordinators {
         return coordinators::run(cluster, plan).await;
     }

@@ -153,6 +153,8 @@ pub(super) struct Scenario {
     pub(super) damage: Option<DamagePlan>,
     /// `delete.retention.ms` of all topics. With the default, a run purges nothing.
     pub(super) delete_retention_ms: Option<u64>,
+    /// Whether one node's clock is set far off. Records then expire by their age only.
+    pub(super) has_wrong_clock: bool,
 }
 
 impl Scenario {
@@ -162,6 +164,7 @@ impl Scenario {
         scenario.draw_disk_faults(seed);
         scenario.draw_replication_options(seed);
         scenario.draw_data_dirs(seed);
+        scenario.draw_wrong_clock(seed);
         scenario
     }
 
@@ -237,6 +240,7 @@ impl Scenario {
             mirrors: None,
             damage: None,
             delete_retention_ms: None,
+            has_wrong_clock: false,
         }
     }
 

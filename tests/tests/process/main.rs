@@ -7,6 +7,7 @@ mod admin_port;
 mod administration;
 mod authorization;
 mod bad_input;
+mod clocks;
 mod cluster;
 mod command_line;
 mod compaction;

@@ -68,6 +68,7 @@ impl Scenario {
         let is_allowed = |fault: &Fault| *fault != Fault::RecreateTopic;
         (scenario.faults).retain(|fault| has_other_faults && is_allowed(fault));
         scenario.add_long_absence(rng);
+        scenario.draw_wrong_clock(seed);
         scenario
     }
 
@@ -89,6 +90,8 @@ impl Scenario {
         if self.has_key_writers {
             settings.push(("log.retention.ms", 6_000));
             settings.push(("producer.id.expiration.ms", 2_000));
+        } else if self.has_wrong_clock && self.store.is_none() {
+            settings.push(("log.retention.ms", super::wrong_clock::RETENTION_MS));
         }
         let as_text = |(name, ms): (_, u64)| (name, ms.to_string());
         settings.into_iter().map(as_text).collect()

@@ -10,7 +10,6 @@ use super::history::History;
 use super::plan::StorePlan;
 use super::{OFFSETS_TOPIC, Workload};
 use crate::batches::Record;
-use crate::scenario::Fault;
 
 impl Workload {
     pub(super) fn check_backup(&self, backup: &Backup) -> Result<(), String> {
@@ -19,7 +18,7 @@ impl Workload {
         } else {
             "incomplete backups"
         });
-        let has_right_time = !(self.cluster.env.scenario.faults).contains(&Fault::ClockJump);
+        let has_right_time = self.cluster.env.scenario.has_right_clocks();
         // A backup whose controller failed before it was recorded is not known to the next one.
         let restored_from = (backup.image.timeline_claim()).and_then(|it| it.restored_from);
         let previous = (backup.image.last_backup().map(|it| it.id)).or(restored_from);

@@ -13,7 +13,6 @@ use chronik_remote::backup::{Backup, MAX_PINS_OF_TOPIC};
 
 use super::Workload;
 use super::faults::StoreFault;
-use crate::scenario::Fault;
 
 impl Workload {
     /// `previous` is the last backup that Raft had recorded before `new`.
@@ -69,7 +68,7 @@ impl Workload {
             return Ok(());
         };
         let mut age_ms = age_since(id);
-        if !self.cluster.env.scenario.faults.contains(&Fault::ClockJump) {
+        if self.cluster.env.scenario.has_right_clocks() {
             age_ms = age_ms.min(new.header.time_ms.abs_diff(old.header.time_ms));
         }
         let least_ms = match plan.short_retention_ms {

@@ -103,6 +103,10 @@ pub(crate) struct StorePlan {
 }
 
 impl StorePlan {
+    pub(crate) fn expires_by_age(&self) -> bool {
+        matches!(self.retention, Retention::Ms(_))
+    }
+
     fn draw(rng: &mut SmallRng) -> Self {
         let retentions = [
             Retention::Forever,
@@ -383,6 +387,7 @@ impl Scenario {
             scenario.add_data_dirs(seed);
         }
         scenario.store = Some(plan);
+        scenario.draw_wrong_clock(seed);
         scenario
     }
 
