@@ -52,8 +52,8 @@ pub use self::options::{GroupOptions, OFFSETS_TOPIC};
 pub use self::records::{Assignment, CommittedOffset, OffsetKey};
 use self::shard::GroupCoordinatorShard;
 pub use self::shard::{
-    CommitOffsetsRequest, FetchOffsetsRequest, FetchingMember, GroupRequest, ListedGroup,
-    LocalGroup, MirrorRequest, MirroredOffsets, OffsetExpiry, Presence, ShareGroupRequest,
+    CommitOffsetsRequest, DELETION_REASONS, FetchOffsetsRequest, FetchingMember, GroupRequest,
+    ListedGroup, LocalGroup, MirrorRequest, MirroredOffsets, Presence, ShareGroupRequest,
     StableOffsets,
 };
 pub use self::topic_offsets::TopicOffsets;

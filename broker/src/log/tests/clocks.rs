@@ -82,7 +82,7 @@ fn compaction_goes_on_during_a_suspension_and_keeps_tombstones() {
 #[test]
 fn producers_do_not_expire_for_a_clock_that_was_ahead_at_the_start() {
     let node = Node::start(SimDisk::new());
-    node.manager.write_format_4();
+    node.use_format(4);
     drop(filled(&node, small_segments()));
     node.maintain();
     node.manager.close().expect("closed");

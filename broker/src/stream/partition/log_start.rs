@@ -8,6 +8,7 @@ use chronik_base::io::rate_limited_log::RateLimitedLog;
 
 use super::Partition;
 use super::state::LeaderRole;
+use crate::log::StartReason;
 use crate::stream::isr_planner::ProposedIsr;
 use crate::stream::replication::SessionId;
 
@@ -20,7 +21,7 @@ impl Partition {
         let mut state = self.state.lock();
         let is_current = state.epoch == Some(id.epoch);
         if is_current && (state.follower_mut()).is_some_and(|it| it.streaming.is_none()) {
-            self.log.advance_log_start(log_start);
+            self.log.advance_log_start(log_start, StartReason::Leader);
         }
     }
 

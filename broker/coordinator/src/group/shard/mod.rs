@@ -40,7 +40,7 @@ use uuid::Uuid;
 use self::group::Group;
 pub use self::mirror::{LocalGroup, MirrorRequest, MirroredOffsets};
 pub use self::mirror_expiry::Presence;
-pub use self::offset_expiry::OffsetExpiry;
+pub use self::offset_expiry::DELETION_REASONS;
 pub use self::requests::{
     CommitOffsetsRequest, FetchOffsetsRequest, FetchingMember, GroupRequest, ListedGroup,
     StableOffsets,

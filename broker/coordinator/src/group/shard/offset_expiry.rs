@@ -9,9 +9,15 @@ use super::writes::delete_offsets;
 use crate::group::records::{CommittedOffset, OffsetKey};
 use crate::runtime::CurrentTime;
 
+/// The names of all reasons, which are the labels of the metrics.
+pub const DELETION_REASONS: &[&str] = &[
+    OffsetExpiry::Retention.name(),
+    OffsetExpiry::MissingAtSource.name(),
+];
+
 /// Why committed offsets are deleted although no client has asked for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum OffsetExpiry {
+pub(super) enum OffsetExpiry {
     /// No member has needed them for `offsets.retention.minutes`, or for the time that their commit named.
     Retention,
     /// The source of a mirrored group has lacked it for `offsets.retention.minutes`.
@@ -19,10 +25,7 @@ pub enum OffsetExpiry {
 }
 
 impl OffsetExpiry {
-    pub const ALL: [Self; 2] = [Self::Retention, Self::MissingAtSource];
-
-    /// The name in logs and metrics.
-    pub fn name(self) -> &'static str {
+    const fn name(self) -> &'static str {
         match self {
             Self::Retention => "offsets_retention",
             Self::MissingAtSource => "group_missing_at_source",

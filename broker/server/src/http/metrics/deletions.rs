@@ -17,6 +17,7 @@ const REASONS: &[&[&str]] = &[
     // The object store
     chronik_remote::DELETION_REASONS,
     // Groups
+    chronik_coordinator::group::DELETION_REASONS,
 ];
 
 #[derive(Debug)]
