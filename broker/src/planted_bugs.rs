@@ -100,8 +100,6 @@ impl PlantedBug {
         Self::SentOffsetReused,
     ];
 
-    pub const OF_CLOCKS: [Self; 2] = [Self::FollowerAppliesRetention, Self::TrustsOwnClock];
-
     pub const OF_COORDINATORS: [Self; 7] = [
         Self::MarkerBeforePrepare,
         Self::GuardSurvivesMarker,

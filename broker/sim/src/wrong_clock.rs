@@ -229,9 +229,14 @@ mod tests {
 
     #[test]
     fn deletions_by_a_wrong_clock_are_found() {
-        let plain = PlantedBug::OF_CLOCKS.map(|bug| (bug, Scenario::from_seed as fn(_) -> _));
-        let tiered = (PlantedBug::TrustsOwnClock, Scenario::with_store as _);
-        for (bug, scenario) in plain.into_iter().chain([tiered]) {
+        let plain: fn(u64) -> Scenario = Scenario::from_seed;
+        let tiered: fn(u64) -> Scenario = Scenario::with_store;
+        let cases = [
+            (PlantedBug::FollowerAppliesRetention, plain),
+            (PlantedBug::TrustsOwnClock, plain),
+            (PlantedBug::TrustsOwnClock, tiered),
+        ];
+        for (bug, scenario) in cases {
             let found = findings(bug, scenario, seeds(scenario)).next();
             println!("{bug:?}: {found:?}");
             let (seed, _) = found.unwrap_or_else(|| panic!("no seed finds {bug:?}"));
