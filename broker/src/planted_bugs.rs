@@ -70,6 +70,8 @@ pub enum PlantedBug {
     CompactionAboveRemoteEnd,
     /// The last backup before a log start has moved is thinned out like any other.
     LastCopyThinnedOut,
+    /// An eligible replica leads although its log lacks uploaded records.
+    LeaderIgnoresStore,
     /// The leader of a mirror partition begins its own epoch in the log.
     MirrorBeginsEpoch,
     /// A cluster with a mirror keeps giving out the producer ids that the source gives out too.
@@ -113,12 +115,13 @@ impl PlantedBug {
     pub const OF_SHARE_GROUPS: [Self; 2] =
         [Self::ConfirmedBeforeStored, Self::StartPassesHeldRecords];
 
-    pub const OF_OBJECT_STORAGE: [Self; 5] = [
+    pub const OF_OBJECT_STORAGE: [Self; 6] = [
         Self::UploadWithoutEpochCheck,
         Self::UploadAboveLastStable,
         Self::RemovalBeforeCommit,
         Self::GroupOffsetsLast,
         Self::CompactionAboveRemoteEnd,
+        Self::LeaderIgnoresStore,
     ];
 
     pub const OF_MIRRORS: [Self; 8] = [

@@ -13,7 +13,7 @@ use chronik_base::record::{
     BatchBuilder, Compression, EndTransactionMarker, TransactionResult, TransactionVersion,
 };
 use chronik_config::Settings;
-use chronik_core::log::{AppendOrigin, LogConfig, Verification};
+use chronik_core::log::{AppendOrigin, EndState, LogConfig, TruncationReason, Verification};
 use chronik_core::metadata::testing::{InMemoryMetadata, claim_commands, node};
 use chronik_core::metadata::{Command, MetadataPlane, RemoteLog, Timeline};
 use chronik_core::stream::testing::{NODE, TestNode, broker_epoch};
@@ -176,10 +176,23 @@ impl TestLeader {
     /// Starts the node again after a crash that may have lost records. `other` has the logs that it
     /// finds, unless those are its own.
     pub(crate) fn restart(self, other: Option<TestNode>) -> Self {
+        self.register_again(other, true)
+    }
+
+    /// Starts the node again with a log that ends here. It stays eligible, as after the loss of its journal.
+    pub(crate) fn lose_end(self, partition: &Partition, end: i64) -> Self {
+        let log = partition.log();
+        log.truncate_to(Offset::new(end), TruncationReason::Recopy)
+            .expect("the disk works");
+        log.set_end_state(EndState::Unverified);
+        self.register_again(None, false)
+    }
+
+    fn register_again(self, other: Option<TestNode>, acked_may_be_lost: bool) -> Self {
         let plane = self.node.plane.clone();
         let register = Command::RegisterNode {
             node: node(0),
-            acked_may_be_lost: true,
+            acked_may_be_lost,
         };
         drop(plane.propose(register));
         let mut node = other.unwrap_or(self.node);

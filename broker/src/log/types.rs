@@ -163,6 +163,8 @@ pub struct RemoteBounds {
     pub log_start: Offset,
     /// The remote end: the first offset that is not uploaded.
     pub end: Offset,
+    /// The leader epoch of the uploaded record before `end`, if it is known.
+    pub last_epoch: Option<LeaderEpoch>,
 }
 
 /// What retention needs to know of a segment.

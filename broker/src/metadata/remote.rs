@@ -93,6 +93,14 @@ impl RemoteLog {
         self.end.max(self.log_start)
     }
 
+    /// No leader of a later epoch has uploaded anything. So a record of a later epoch below `end` is not
+    /// the one in the store.
+    pub fn uploader_epoch(&self) -> Option<LeaderEpoch> {
+        // The records of a mirror have the source's epochs.
+        let of_manifest = self.manifest_object().map(|it| it.leader_epoch);
+        of_manifest.max(self.last_epoch)
+    }
+
     /// The object with the manifest.
     pub fn manifest_object(&self) -> Option<ObjectId> {
         self.manifest.map(|manifest| manifest.object)

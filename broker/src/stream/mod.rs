@@ -40,6 +40,7 @@ pub use isr_maintenance::maintain_isrs;
 pub use load_meter::{LoadMeter, LoadReport, LoadSource, ReplicaLoad};
 pub use partition::{
     Acks, AppendReceipt, AppendRequest, LogRecovery, MirrorPosition, Partition, ReadRequest,
+    RecoveryCause,
 };
 pub use repair::{MAX_DESCRIBED, PIECE_BYTES, ReplicaPeers, ReplicaSummary, repair_replicas};
 pub use replica_manager::{

@@ -411,12 +411,12 @@ pub fn lead(partition: &Partition, registration: &PartitionRegistration) {
 
 /// Like `lead`, with another `min.insync.replicas` than 1.
 pub fn lead_with(partition: &Partition, registration: &PartitionRegistration, min_insync: usize) {
-    partition.register(registration, true, min_insync);
+    partition.register(registration, None, true, min_insync);
 }
 
 /// Makes another node the leader by a registration that the metadata plane does not have.
 pub fn follow(partition: &Partition, registration: &PartitionRegistration) {
-    partition.register(registration, false, 1);
+    partition.register(registration, None, false, 1);
 }
 
 /// A metadata plane of which the first replies are lost.

@@ -46,6 +46,10 @@ pub(super) type DueAcks = SmallVec<[PendingAck; 2]>;
 pub(super) struct AckQueue(VecDeque<PendingAck>);
 
 impl AckQueue {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Appends arrive nearly in the order of their offsets, so the search starts at the back.
     pub(super) fn push(&mut self, ack: PendingAck) {
         let index = self

@@ -1,13 +1,15 @@
-//! Makes the log of a new leader continue its remote log, after an unclean election or a restore
-//! (rule 8).
+//! Makes the log of a new leader continue its remote log: after an unclean election or a restore, and
+//! if it has lost its end (rule 8).
 //!
-//! The metadata marks such a leader, and it serves nobody until the mark is cleared here. The steps on
-//! the log are those of [`LogRecovery`]. This module gets their input from the store, and retries for
-//! as long as the leader epoch lasts.
+//! Such a leader serves nobody until its recovery ends here. The steps on the log are those of
+//! [`LogRecovery`]. This module gets their input from the store, and retries for as long as the leader
+//! epoch lasts.
 
 mod download;
 mod holes;
 mod losses;
+#[cfg(test)]
+mod lost_end_tests;
 #[cfg(test)]
 mod mirror_tests;
 mod origin;
@@ -24,8 +26,8 @@ use bytes::Bytes;
 use chronik_base::ids::{LeaderEpoch, Offset, TopicPartition};
 use chronik_base::io::propagate_panic;
 use chronik_base::io::rate_limited_log::RateLimitedLog;
-use chronik_core::metadata::{LeaderRecovery, ProposeError, Refused, RemoteChange, RemoteLog};
-use chronik_core::stream::{LogRecovery, Partition, PartitionError};
+use chronik_core::metadata::{ProposeError, Refused, RemoteChange, RemoteLog};
+use chronik_core::stream::{LogRecovery, Partition, PartitionError, RecoveryCause};
 use download::FailedPiece;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
@@ -36,7 +38,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::commit::Committer;
-use crate::context::RemoteContext;
+use crate::context::{RemoteContext, remote_log};
 use crate::format::OpenTransaction;
 use crate::manifest::{Manifest, ObjectError};
 use crate::memory::MemoryBudget;
@@ -49,6 +51,9 @@ static FAILED_RECOVERIES: RateLimitedLog = RateLimitedLog::new("failed recoverie
 pub const LOST_IN_RESTORE: &str = "; put the object back, restore an earlier backup, or do without its records (see: chronik backup skip-lost)";
 /// Likewise, if that object has the manifest.
 pub const MANIFEST_LOST_IN_RESTORE: &str = "; put the object back, restore an earlier backup, or give up all these records (see: chronik backup skip-lost --whole-partitions)";
+/// Likewise, for a leader that has lost its end.
+const LOST_ON_DISK_TOO: &str =
+    "; put the object back, or do without its records (see: chronik cluster accept-loss)";
 
 /// Numbers for the metrics. The counters begin with the process.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -85,7 +90,9 @@ enum RecoveryError {
 struct Attempt {
     log: LogRecovery,
     manifest: Option<Manifest>,
-    /// The next offset to download, once the log is dropped.
+    /// Below this offset the remote log was found intact, before the local one is dropped.
+    verified_end: Offset,
+    /// The next offset to download, once the log is dropped or resumed.
     next: Option<Offset>,
     /// The transactions that are open at `next`, and abort later.
     aborted: Vec<OpenTransaction>,
@@ -98,6 +105,7 @@ struct EndReport<'a> {
     partition: &'a Partition,
     epoch: LeaderEpoch,
     had_origin: bool,
+    cause: RecoveryCause,
 }
 
 impl Drop for EndReport<'_> {
@@ -107,9 +115,13 @@ impl Drop for EndReport<'_> {
             return;
         };
         let (topic, partition) = (self.partition.topic(), self.partition.index());
+        let is_recovered = match self.cause {
+            RecoveryCause::LostEnd => self.partition.led_epoch() == Some(self.epoch),
+            _ => state.leader_epoch == self.epoch && state.recovery.is_none(),
+        };
         if self.had_origin && image.origin(&id).is_none() {
             tracing::info!(%topic, %partition, "copied the objects of the backup");
-        } else if state.leader_epoch == self.epoch && state.recovery.is_none() {
+        } else if is_recovered {
             tracing::info!(%topic, %partition, "the log continues the one in the object store");
         }
     }
@@ -226,29 +238,31 @@ impl Recovery {
     /// Tries until the recovery is committed, or the replica no longer waits in this epoch.
     async fn recover(self: Arc<Self>, log: LogRecovery) {
         let (partition, epoch) = (Arc::clone(log.partition()), log.epoch());
-        let leadership = (partition.id(), epoch);
+        let (leadership, cause) = ((partition.id(), epoch), log.cause());
         let image = self.context.metadata.image();
         let _report = EndReport {
             context: &self.context,
             partition: &partition,
             epoch,
             had_origin: image.origin(&partition.id()).is_some(),
+            cause,
         };
         drop(image);
         let (mut attempt, mut failures) = (Some(Attempt::new(log)), 0_u32);
         loop {
-            let before = attempt.as_ref().and_then(|attempt| attempt.next);
+            let progress = |attempt: &Attempt| (attempt.next, attempt.verified_end);
+            let before = attempt.as_ref().map_or((None, Offset::FIRST), progress);
             let error = match self.try_to_recover(leadership, &mut attempt).await {
                 Ok(()) => break,
                 Err(error) => error,
             };
-            let has_advanced = attempt.as_ref().is_some_and(|it| it.next > before);
+            let has_advanced = attempt.as_ref().is_some_and(|it| progress(it) > before);
             failures = if has_advanced {
                 1
             } else {
                 failures.saturating_add(1)
             };
-            self.report(&partition, leadership, &error);
+            self.report(&partition, leadership, cause, &error);
             tokio::time::sleep(
                 self.options
                     .backoff
@@ -269,8 +283,11 @@ impl Recovery {
             let mut own = waiting.filter(|it| (it.partition().id(), it.epoch()) == (id, epoch));
             own.next().map(Attempt::new)
         };
-        let mut attempt = kept.take().or_else(new).ok_or(PartitionError::NotLeader)?;
         let image = self.context.metadata.image();
+        // A cluster that takes its prefix back may forget the remote log.
+        let is_current = |it: &Attempt| it.log.remote_log() == remote_log(&image, id);
+        let attempt = kept.take().filter(is_current).or_else(new);
+        let mut attempt = attempt.ok_or(PartitionError::NotLeader)?;
         if image
             .partition(&id)
             .is_none_or(|it| it.leader_epoch != epoch)
@@ -285,6 +302,7 @@ impl Recovery {
             *kept = Some(attempt);
             return result;
         }
+        let (partition, cause) = (Arc::clone(attempt.log.partition()), attempt.log.cause());
         match self.copy(&mut attempt).await {
             Ok(()) => {
                 let open = attempt.manifest.map(|manifest| manifest.open);
@@ -292,9 +310,21 @@ impl Recovery {
             }
             Err(RecoveryError::Object(error)) if self.may_skip(&attempt, &error) => {
                 attempt.log.keep_local_log().await?;
-                let partition = attempt.log.partition();
                 let (topic, partition) = (partition.topic(), partition.index());
                 tracing::warn!(%topic, %partition, %error, "the object store is not this cluster's, so the leader keeps its log");
+            }
+            Err(RecoveryError::Object(error)) if self.gives_up_manifest(&attempt, &error) => {
+                attempt.log.keep_local_log().await?;
+                let (topic, index) = (partition.topic(), partition.index());
+                tracing::warn!(%topic, partition = %index, %error, "the loss is accepted, so the leader keeps its log");
+                if !partition.log().config().tiering.is_tiered {
+                    // This begins a new epoch, in which the log is uploaded anew.
+                    let drop = RemoteChange::Drop {
+                        previous: attempt.log.remote_log().manifest_object(),
+                        log_start: partition.offsets().log_start,
+                    };
+                    return Ok(self.committer.commit(id, epoch, drop).await?);
+                }
             }
             Err(error @ (RecoveryError::Object(_) | RecoveryError::LostManifest { .. })) => {
                 *kept = Some(attempt);
@@ -302,30 +332,43 @@ impl Recovery {
             }
             Err(error) => return Err(error),
         }
-        Ok(self
-            .committer
-            .commit(id, epoch, RemoteChange::Recovered)
-            .await?)
+        self.context.partitions.end_recovery(partition, epoch).await;
+        if cause != RecoveryCause::LostEnd {
+            let recovered = self.committer.commit(id, epoch, RemoteChange::Recovered);
+            recovered.await?;
+        }
+        Ok(())
     }
 
     /// Whether a leader may serve with the log that it has, as without a store: its remote log went
     /// with the bucket, and the local one is whole.
     fn may_skip(&self, attempt: &Attempt, error: &ObjectError) -> bool {
-        let (partition, image) = (attempt.log.partition(), self.context.metadata.image());
-        let recovery = image.partition(&partition.id()).and_then(|it| it.recovery);
         let ownership = self.context.ownership.borrow();
         error.is_lost()
             && ownership
                 .as_ref()
                 .is_err_and(|it| it.is_stopped() && !it.is_undecided())
             && attempt.next.is_none()
-            && recovery == Some(LeaderRecovery::Unclean)
-            && !partition.log().config().tiering.is_tiered
+            && !attempt.log.cause().is_restore()
+            && !attempt.log.partition().log().config().tiering.is_tiered
+    }
+
+    /// Whether a leader that has lost its end may do without the remote log, whose manifest is lost.
+    fn gives_up_manifest(&self, attempt: &Attempt, error: &ObjectError) -> bool {
+        error.is_lost() && attempt.manifest.is_none() && self.is_loss_accepted(&attempt.log)
+    }
+
+    /// Whether an administrator has given up what neither the store nor a replica has.
+    fn is_loss_accepted(&self, recovery: &LogRecovery) -> bool {
+        let image = self.context.metadata.image();
+        let registration = image.partition(&recovery.partition().id());
+        let reported = registration.and_then(|it| it.damaged_replica(self.context.node));
+        recovery.cause() == RecoveryCause::LostEnd && reported.is_some_and(|it| it.is_loss_accepted)
     }
 
     fn skips_lost_objects(&self, recovery: &LogRecovery) -> bool {
         let image = self.context.metadata.image();
-        image.skips_lost_objects(&recovery.partition().id())
+        image.skips_lost_objects(&recovery.partition().id()) || self.is_loss_accepted(recovery)
     }
 
     /// Fails unless a restore may do without all records of `log`, whose manifest is lost. Their objects
@@ -353,11 +396,11 @@ impl Recovery {
         }
     }
 
-    /// Replaces the log with the remote log, if it does not continue that.
+    /// Gets what the log lacks of the remote log.
     async fn copy(&self, attempt: &mut Attempt) -> Result<(), RecoveryError> {
         let (id, remote) = (attempt.log.partition().id(), attempt.log.remote_log());
         let store = &self.context.store;
-        if attempt.next.is_none() && !attempt.log.needs_manifest() && !attempt.log.needs_restart() {
+        if attempt.next.is_none() && !attempt.log.needs_manifest() && !attempt.log.is_behind() {
             // Without a turn, which others may hold for as long as the store is down.
             return Ok(());
         }
@@ -366,23 +409,19 @@ impl Recovery {
         if let Some(at) = remote.manifest.filter(|_| attempt.manifest.is_none()) {
             match holes::load_manifest(store, id, &remote, at).await {
                 // Never for a log that an earlier attempt has downloaded, which is the last copy then.
-                Err(error) if error.is_lost() && attempt.log.needs_restart() => {
+                Err(error) if error.is_lost() && attempt.log.is_behind() => {
                     self.give_up_log(&attempt.log, &remote, error)?;
                     return Ok(attempt.log.skip_all().await?);
                 }
                 loaded => attempt.manifest = Some(loaded?),
             }
         }
-        let empty = Manifest::empty(id, remote.next_offset(), 0);
-        let manifest = attempt.manifest.as_ref().unwrap_or(&empty);
-        if attempt.next.is_none() && attempt.log.needs_restart() {
-            attempt.next = Some(
-                attempt
-                    .log
-                    .restart(&manifest.epochs, &manifest.open)
-                    .await?,
-            );
+        if attempt.next.is_none() && attempt.log.is_behind() {
+            self.prepare_log(attempt, skips).await?;
         }
+        let Some(manifest) = &attempt.manifest else {
+            return Ok(());
+        };
         let Some((next, at)) = attempt
             .next
             .filter(|it| *it < remote.end)
@@ -412,7 +451,73 @@ impl Recovery {
         Ok(())
     }
 
-    fn report(&self, partition: &Partition, leadership: Leadership, error: &RecoveryError) {
+    /// Keeps or drops a log that is behind, and notes where the download begins.
+    async fn prepare_log(&self, attempt: &mut Attempt, skips: bool) -> Result<(), RecoveryError> {
+        let (partition, remote) = (attempt.log.partition(), attempt.log.remote_log());
+        let (config, empty) = (
+            partition.log().config(),
+            Manifest::empty(partition.id(), remote.next_offset(), 0),
+        );
+        let is_prefix =
+            (attempt.manifest.as_ref()).is_some_and(|it| attempt.log.is_prefix(&it.epochs));
+        // A tiered topic needs no download. A compacted one may have keys whose tombstones are purged.
+        let is_resumable = !config.tiering.is_tiered && !config.cleanup_policy.compact;
+        let keeps_records =
+            (is_prefix && is_resumable) || self.is_last_copy(attempt, skips).await?;
+        if is_prefix && keeps_records {
+            let (next, open) = attempt.log.resume().await?;
+            (attempt.next, attempt.aborted) = (Some(next), open);
+        } else {
+            let manifest = attempt.manifest.as_ref().unwrap_or(&empty);
+            let next = attempt.log.restart(&manifest.epochs, &manifest.open);
+            attempt.next = Some(next.await?);
+        }
+        Ok(())
+    }
+
+    /// Whether the store has lost records that the log may have. To find out, this reads the remote log of a
+    /// topic that is not tiered. Its lost objects are an error, unless `skips`.
+    async fn is_last_copy(&self, attempt: &mut Attempt, skips: bool) -> Result<bool, ObjectError> {
+        let (partition, remote) = (attempt.log.partition(), attempt.log.remote_log());
+        let (store, id, offsets) = (&self.context.store, partition.id(), partition.offsets());
+        let has_records = offsets.log_end > offsets.local_start.max(remote.log_start);
+        // The log of a restore came from the store.
+        let is_at_stake = has_records && !attempt.log.cause().is_restore();
+        let Some((manifest, at)) = attempt
+            .manifest
+            .as_ref()
+            .zip(remote.manifest)
+            .filter(|_| is_at_stake)
+        else {
+            return Ok(false);
+        };
+        if partition.log().config().tiering.is_tiered {
+            let image = self.context.metadata.image();
+            return Ok(image
+                .lost_objects(id)
+                .iter()
+                .any(|it| it.start < offsets.log_end));
+        }
+        let objects = holes::load_objects(store, manifest, at, skips).await?;
+        let from = attempt.verified_end.max(remote.log_start);
+        let mut pieces = download::pieces(store, &self.memory, id, objects, from, false);
+        while let Some(piece) = pieces.next().await {
+            match piece {
+                Ok(piece) => attempt.verified_end = piece.end,
+                Err(failed) if skips && failed.error.is_lost() => return Ok(true),
+                Err(failed) => return Err(failed.error),
+            }
+        }
+        Ok(false)
+    }
+
+    fn report(
+        &self,
+        partition: &Partition,
+        leadership: Leadership,
+        cause: RecoveryCause,
+        error: &RecoveryError,
+    ) {
         if matches!(
             error,
             RecoveryError::Log(PartitionError::NotLeader)
@@ -421,18 +526,14 @@ impl Recovery {
             // The task is about to be ended.
             return;
         }
-        let is_restore = self
-            .context
-            .metadata
-            .image()
-            .is_being_restored(&partition.id());
         let (topic, partition) = (partition.topic(), partition.index());
         let remedy = match error {
             RecoveryError::LostManifest { .. } => MANIFEST_LOST_IN_RESTORE,
-            RecoveryError::Object(error) if error.is_lost() && is_restore => LOST_IN_RESTORE,
-            RecoveryError::Object(error) if error.is_lost() => {
-                "; put the object back, or delete the topic"
-            }
+            RecoveryError::Object(error) if error.is_lost() => match cause {
+                RecoveryCause::ClusterRestore | RecoveryCause::TopicRestore => LOST_IN_RESTORE,
+                RecoveryCause::LostEnd => LOST_ON_DISK_TOO,
+                RecoveryCause::UncleanElection => "; put the object back, or delete the topic",
+            },
             _ => "",
         };
         self.failures.fetch_add(1, Ordering::Relaxed);
@@ -451,6 +552,7 @@ impl Attempt {
         Self {
             log,
             manifest: None,
+            verified_end: Offset::FIRST,
             next: None,
             aborted: Vec::new(),
         }

@@ -157,14 +157,20 @@ async fn rule_23_a_topic_comes_back_with_its_offsets_despite_faults_and_needs_it
                 leader.record(&partition).end
             );
         } else {
-            assert_eq!(local(&partition), expected);
+            let (batches, aborted) = local(&partition);
+            assert!(batches.starts_with(&expected.0) && aborted == expected.1);
         }
+        // Only a log with producers needs a record that forgets them.
+        let added = partition
+            .offsets()
+            .log_end
+            .since(leader.record(&partition).end);
+        assert_eq!(partition.log().producers(), []);
+        assert_eq!(added, u64::from(!is_tiered));
+        let before = local(&partition).0.len() + if is_tiered { uploaded.len() } else { 0 };
         append(&partition, records(1000), 1).await;
         assert_eq!(leader.back_up(&partition).await, None);
-        assert_eq!(
-            leader.uploaded(&partition).await.len(),
-            uploaded.len() + 1000
-        );
+        assert_eq!(leader.uploaded(&partition).await.len(), before + 1000);
     }
 }
 
@@ -181,7 +187,14 @@ async fn rule_24_a_skipped_object_leaves_a_gap_and_no_aborted_record_becomes_vis
     expected.retain(|it| !(lost.start..lost.end).contains(it));
     assert_eq!(batches(&partition), expected);
     assert_eq!(local(&partition).1, [(ProducerId::new(7), Offset::FIRST)]);
-    assert_eq!(partition.offsets().last_stable, origin.offsets().log_end);
+    // The last record forgets the producers.
+    assert_eq!(
+        partition
+            .offsets()
+            .last_stable
+            .since(origin.offsets().log_end),
+        1
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -298,7 +311,10 @@ async fn rule_24_a_lost_page_is_a_gap_and_a_lost_manifest_leaves_only_the_end_of
         };
 
         assert_eq!(batches(&partition), batches(&origin).split_off(&lost_end));
-        assert_eq!(partition.offsets().log_end, end);
+        assert_eq!(
+            partition.offsets().log_end.since(end),
+            u64::from(loses_page)
+        );
         if !loses_page {
             append(&partition, records(1000), 1).await;
             assert_eq!(leader.back_up(&partition).await, None);

@@ -15,13 +15,13 @@ use crate::{format, keys};
 
 const MINUTE: Duration = Duration::from_mins(1);
 
-fn orders(leader: &TestLeader) -> Arc<Partition> {
+pub(super) fn orders(leader: &TestLeader) -> Arc<Partition> {
     leader.node.partitions.by_name("orders", 0).unwrap()
 }
 
 /// A node whose remote log ends within an aborted transaction of producer 7, and a committed one of
 /// producer 8.
-async fn start_with_open_transactions(setup: LeaderSetup) -> TestLeader {
+pub(super) async fn start_with_open_transactions(setup: LeaderSetup) -> TestLeader {
     let leader = setup.start();
     let partition = leader.node.partition("orders");
     append(&partition, records(1000), 75).await;
@@ -35,7 +35,7 @@ async fn start_with_open_transactions(setup: LeaderSetup) -> TestLeader {
     leader
 }
 
-fn markers(batches: &[u8]) -> Vec<(i64, TransactionResult)> {
+pub(super) fn markers(batches: &[u8]) -> Vec<(i64, TransactionResult)> {
     let marker = |(header, batch): (_, &[u8])| {
         let marker = EndTransactionMarker::from_batch(&header, &batch[HEADER_BYTES..])?;
         Some((header.producer_id, marker.result))
@@ -46,7 +46,7 @@ fn markers(batches: &[u8]) -> Vec<(i64, TransactionResult)> {
         .collect()
 }
 
-const OUTCOMES: [(i64, TransactionResult); 2] = [
+pub(super) const OUTCOMES: [(i64, TransactionResult); 2] = [
     (7, TransactionResult::Abort),
     (8, TransactionResult::Commit),
 ];

@@ -24,6 +24,10 @@ pub(super) enum UploadError {
     NoBatch(Offset),
     #[error("the log ends at offset {log_end}, but was uploaded up to {remote_end}")]
     ShortLog { log_end: Offset, remote_end: Offset },
+    #[error(
+        "the disk and the object store have different records at the offsets from {from} below {end}, so the disk keeps its own; if this lasts, save them and delete the records below {end} (see: chronik topic delete-records)"
+    )]
+    Rewritten { from: Offset, end: Offset },
     #[error("the commit was refused: {0}")]
     Refused(#[from] Refused),
     #[error(transparent)]
@@ -54,6 +58,7 @@ impl UploadError {
             | Self::Put(_)
             | Self::DamagedLog { .. }
             | Self::NoBatch(_)
+            | Self::Rewritten { .. }
             | Self::ShortLog { .. } => false,
         }
     }

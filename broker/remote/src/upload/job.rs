@@ -19,6 +19,7 @@ use super::heal::Healing;
 use super::packer::Packer;
 use super::plan::{
     JobKind, LogFacts, ManifestSummary, Plan, Replacement, UploadMode, epoch_before, plan,
+    plan_replacement,
 };
 use super::quota::CopyQuota;
 use super::schedule::is_short;
@@ -257,7 +258,7 @@ impl Job {
             },
             JobKind::FullObjects | JobKind::Everything | JobKind::NewManifest => {}
         }
-        let Some(plan) = plan(kind, &facts, &record, manifest.as_ref(), options) else {
+        let Some(plan) = self.plan(kind, &facts, &record, manifest.as_ref())? else {
             let has_moved = log_start > record.log_start;
             return Ok((
                 has_moved.then_some(RemoteChange::LogStart(log_start)),
@@ -267,6 +268,24 @@ impl Job {
         let kept = self.kept_objects(manifest, plan).await?;
         let written = self.write(kept, plan, record.end, kind == JobKind::Everything);
         Ok(uploaded(written.await?))
+    }
+
+    fn plan(
+        &self,
+        kind: JobKind,
+        facts: &LogFacts,
+        record: &RemoteLog,
+        manifest: Option<&Manifest>,
+    ) -> Result<Option<Plan>, UploadError> {
+        // A new manifest would have the log's epochs, and local retention would take its records for uploaded.
+        let rewritten = facts.rewritten_from.filter(|_| facts.is_tiered);
+        let Some((from, manifest)) = rewritten.zip(manifest) else {
+            return Ok(plan(kind, facts, record, manifest, &self.resources.options));
+        };
+        let epochs = self.partition.log().epochs_below(from);
+        let plan = plan_replacement(from, facts, record, manifest, &epochs);
+        let (plan, end) = (plan.filter(|_| facts.mode == UploadMode::On), record.end);
+        plan.map(Some).ok_or(UploadError::Rewritten { from, end })
     }
 
     pub(super) async fn load_manifest(
@@ -297,8 +316,10 @@ impl Job {
         let Some(mut manifest) = previous.filter(|_| plan.replaces != Replacement::WholeLog) else {
             return Ok(Manifest::empty(id, plan.from, context.clock.wall_ms()));
         };
-        if plan.replaces == Replacement::LastObject {
-            manifest.pop();
+        if plan.replaces == Replacement::LastObjects {
+            while manifest.objects.last().is_some_and(|it| it.end > plan.from) {
+                manifest.pop();
+            }
         }
         self.expire(&mut manifest, plan.log_start).await?;
         Ok(manifest)
@@ -574,6 +595,7 @@ impl Job {
             self.partition.log().set_remote_bounds(Some(RemoteBounds {
                 log_start: log.log_start,
                 end: log.end,
+                last_epoch: log.last_epoch,
             }));
         }
     }

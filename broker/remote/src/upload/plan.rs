@@ -1,7 +1,7 @@
 //! Decides what one upload contains. There is no I/O here.
 
 use chronik_base::ids::{LeaderEpoch, Offset};
-use chronik_core::log::{Log, LogOffsets, TieringConfig};
+use chronik_core::log::{LeaderEpochCache, Log, LogOffsets, TieringConfig};
 use chronik_core::metadata::topic_names::{SCHEMAS_TOPIC, TRANSACTION_STATE_TOPIC};
 use chronik_core::metadata::{ObjectId, RemoteLog};
 
@@ -52,6 +52,9 @@ pub(super) struct LogFacts {
     /// The log does not continue the remote log: it lacks tombstones or markers after the remote end,
     /// or has another leader epoch before it.
     pub has_diverged: bool,
+    /// The log has records below the remote end that were appended after the upload (replication rule
+    /// continue-store), and still has some of them on its disk. The first of them has this offset.
+    pub rewritten_from: Option<Offset>,
     /// See [`Log::purged_end`].
     pub purged_end: Offset,
     /// About the size of the local batches below the remote end.
@@ -80,6 +83,7 @@ impl LogFacts {
             is_compacted: config.cleanup_policy.compact,
             local_retention_waits: is_tiered && log.local_retention_waits(),
             has_diverged: purged_end > next || epochs.is_some_and(|it| it.0 != it.1),
+            rewritten_from: rewritten_from(log, record, &offsets),
             purged_end,
             uploaded_bytes: log
                 .bytes_from(offsets.local_start)
@@ -114,6 +118,16 @@ impl LogFacts {
             && self.offsets.local_start <= self.log_start(record)
             && self.offsets.last_stable >= record.end
     }
+}
+
+fn rewritten_from(log: &Log, record: &RemoteLog, offsets: &LogOffsets) -> Option<Offset> {
+    let (end, uploader) = (record.end.min(offsets.log_end), record.uploader_epoch()?);
+    if end <= offsets.local_start.max(record.log_start) || epoch_before(log, end)? <= uploader {
+        return None;
+    }
+    let epochs = log.epochs_below(end);
+    let first = epochs.entries().iter().find(|it| it.epoch > uploader)?;
+    Some(first.start)
 }
 
 /// The leader epoch of the record before `end`, if the log has it.
@@ -207,7 +221,8 @@ pub(super) enum JobKind {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Replacement {
     Nothing,
-    LastObject,
+    /// Those from [`Plan::from`] on.
+    LastObjects,
     WholeLog,
 }
 
@@ -222,6 +237,33 @@ pub(super) struct Plan {
     pub upto: Offset,
     /// The upload ends after so many objects with new records.
     pub max_objects: usize,
+}
+
+/// Plans the upload of a tiered log that has rewritten uploaded offsets, from `rewritten_from` on. It replaces
+/// the objects that differ. `None` if it can't yet, or if the disk lacks a part of the first of them.
+pub(super) fn plan_replacement(
+    rewritten_from: Offset,
+    facts: &LogFacts,
+    record: &RemoteLog,
+    manifest: &Manifest,
+    own_epochs: &LeaderEpochCache,
+) -> Option<Plan> {
+    let (log_start, offsets) = (facts.log_start(record), facts.offsets);
+    // The old copy may also have had records that were never committed.
+    let shared_end = own_epochs.common_end(rewritten_from, manifest.epochs.entries(), manifest.end);
+    let first_to_go = shared_end.min(rewritten_from).max(log_start);
+    let mut objects = manifest.objects.iter();
+    let (replaces, from) = match objects.rfind(|it| it.start <= first_to_go) {
+        Some(first) if first.start > log_start => (Replacement::LastObjects, first.start),
+        _ => (Replacement::WholeLog, log_start),
+    };
+    (offsets.local_start <= from && offsets.last_stable >= record.end).then_some(Plan {
+        log_start,
+        replaces,
+        from,
+        upto: offsets.last_stable,
+        max_objects: usize::MAX,
+    })
 }
 
 /// Plans an upload. `None` if no object has to be written. `manifest` is that of `record`.
@@ -274,7 +316,7 @@ pub(super) fn plan(
         && last.end > log_start
         && facts.offsets.local_start <= last.start.max(log_start)
     {
-        plan.replaces = Replacement::LastObject;
+        plan.replaces = Replacement::LastObjects;
         plan.from = last.start.max(log_start);
     }
     let first_end = manifest.and_then(Manifest::first_end);

@@ -308,8 +308,8 @@ impl Schedule {
     }
 }
 
-/// Whether the remote log has records that the leader lacks. Rule 8 prevents that, unless the leader
-/// had no store when it was elected.
+/// Whether the remote log has records that the leader lacks. Rule 8 prevents that, unless its log has
+/// newer records in their place, or the remote log was given up.
 pub(super) fn is_short(facts: &LogFacts, record: &RemoteLog) -> bool {
     facts.mode == UploadMode::On && facts.offsets.log_end < record.end
 }

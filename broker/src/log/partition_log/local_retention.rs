@@ -77,7 +77,7 @@ impl Log {
             return None;
         }
         let mut state = self.state.lock();
-        let limit = state.upload_start().min(state.high_watermark());
+        let limit = state.uploaded_end().min(state.high_watermark());
         let expired = &state.segments()[..self.locally_expired(&state)];
         let uploaded = expired.partition_point(|segment| segment.end() <= limit);
         if uploaded == state.segments().len() && state.append_state() == AppendState::Open {

@@ -4,13 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::BytesMut;
-use chronik_base::ids::{LeaderEpoch, Offset};
+use chronik_base::ids::{LeaderEpoch, Offset, ProducerId};
 use chronik_base::record::{BatchBuilder, EndTransactionMarker, TransactionResult, batch};
 
 use super::Log;
 use crate::log::error::{AppendError, LogError};
+use crate::log::producer_state::ProducerReset;
 use crate::log::segment::index::IndexTarget;
 use crate::log::segment::{ReadSource, Segment};
+use crate::log::state::LogState;
 use crate::log::types::{OpenTransaction, ProducerState, RemoteBounds, SegmentSummary};
 use crate::wal::Admission;
 
@@ -23,7 +25,31 @@ impl Drop for LogPin {
     }
 }
 
+impl LogState {
+    /// The store has this log's records below this offset. That is the remote end, unless the epochs show
+    /// that the log has other records than those that were uploaded.
+    pub(super) fn uploaded_end(&self) -> Offset {
+        let end = self.upload_start();
+        let shared_end = end.min(self.flushed_end());
+        let uploaded = self.remote().and_then(|it| it.last_epoch);
+        if uploaded.is_none() || shared_end <= self.local_start() {
+            return end;
+        }
+        let own = self.epochs().epoch_at(Offset::new(shared_end.get() - 1));
+        if own == uploaded || (shared_end < end && own < uploaded) {
+            end
+        } else {
+            self.local_start()
+        }
+    }
+}
+
 impl Log {
+    /// The store has this log's records below this offset.
+    pub fn uploaded_end(&self) -> Offset {
+        self.state.lock().uploaded_end()
+    }
+
     /// `None` if the metadata has no record of uploads.
     pub fn remote_bounds(&self) -> Option<RemoteBounds> {
         self.state.lock().remote()
@@ -142,6 +168,19 @@ impl Log {
             log_end = self.append_as_follower(log_end, bytes.freeze(), Admission::unbounded())?;
         }
         Ok(log_end)
+    }
+
+    /// Appends a control record that makes all replicas forget the producers, if there are any. No transaction
+    /// may be open, and there must be no other appends. Returns the log's end.
+    pub(crate) fn forget_producers(&self, epoch: LeaderEpoch) -> Result<Offset, AppendError> {
+        let log_end = self.offsets().log_end;
+        if self.producers().is_empty() {
+            return Ok(log_end);
+        }
+        let below = ProducerId::new(i64::MAX);
+        let mut bytes = ProducerReset { below }.to_batch(self.context.clock.wall_ms());
+        batch::set_offset_and_epoch(&mut bytes, log_end, epoch);
+        self.append_as_follower(log_end, bytes.into(), Admission::unbounded())
     }
 
     /// Waits until all appends are durable or refused. Blocks.

@@ -207,6 +207,7 @@ fn the_log_start_of_a_tiered_topic_follows_the_metadata_and_not_retention() {
         log.set_remote_bounds(Some(RemoteBounds {
             log_start: offset(start),
             end: offset(3),
+            last_epoch: None,
         }));
     };
     delete_to(15);
@@ -282,6 +283,7 @@ fn a_damaged_file_without_a_checkpoint_leaves_the_log_start_to_the_metadata() {
     log.set_remote_bounds(Some(RemoteBounds {
         log_start: offset(5),
         end: offset(25),
+        last_epoch: None,
     }));
     assert_eq!(starts(&log), (5, 21));
 }

@@ -285,6 +285,7 @@ pub(super) fn upload_to(log: &Log, end: i64) {
     log.set_remote_bounds(Some(RemoteBounds {
         log_start: Offset::FIRST,
         end: offset(end),
+        last_epoch: None,
     }));
 }
 

@@ -75,6 +75,7 @@ impl Partition {
         if let Some(end) = self.proven_end(resume_point) {
             // The next session resumes there.
             let truncated = self.log.truncate_to(end, TruncationReason::Uncommitted);
+            self.log_changed();
             truncated.map_err(|error| FollowerLogError::from(error).reject_reason())?;
             return Err(RejectReason::NotYetKnown);
         }
@@ -99,6 +100,7 @@ impl Partition {
             }
             None => self.truncate(id, resume_point, reason),
         };
+        self.log_changed();
         truncated.map_err(FollowerLogError::reject_reason)?;
         let offsets = self.log.offsets();
         if offsets.log_end != resume_point.start_at {
@@ -119,8 +121,7 @@ impl Partition {
         let (streaming, flushed_end) = {
             let mut state = self.state.lock();
             let offsets = self.log.offsets();
-            state.flushed_end = offsets.flushed_end;
-            state.high_watermark = offsets.high_watermark;
+            state.set_offsets(&offsets);
             if let Some(mirror) = state.mirror.as_mut().filter(|it| it.has_source_epochs()) {
                 mirror.leader_epochs.clone_from(&resume_point.epochs);
             }

@@ -134,7 +134,7 @@ impl LogListener for Partition {
                     None
                 }
                 Role::Follower(follower) => follower.streaming.take(),
-                Role::Offline => None,
+                Role::LeaderElect(_) | Role::Offline | Role::Closed => None,
             }
         };
         due.notify();

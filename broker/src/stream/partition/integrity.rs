@@ -1,28 +1,33 @@
 //! What a replica does so that damage does not spread: it waits before it leads with a log that may
-//! lack records, and keeps committed records that its leader lacks (rules 21 to 24).
+//! lack records, and keeps committed records that its leader lacks (rules continue-store, report-damage,
+//! compare-first and keep-committed).
 
 use std::ops::Range;
 
 use chronik_base::ids::{LeaderEpoch, Offset};
 
 use super::Partition;
+use super::continuation::Continuation;
+use super::role::Doubts;
 use super::state::ReplicaState;
 use crate::log::{EndState, LogError, TruncationReason};
-use crate::metadata::{Damage, MAX_DAMAGED_RANGES, PartitionRegistration};
+use crate::metadata::{Damage, MAX_DAMAGED_RANGES, PartitionRegistration, RemoteLog};
 use crate::stream::replication::{RejectReason, ResumePoint};
 use crate::stream::resume_point::lacks_record;
 
 #[derive(Debug, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct IntegrityState {
-    /// Whether this node is elected, and has no role until its log is checked.
-    pub(super) awaits_check: bool,
     /// The leader epoch in which no other replica had more.
-    checked_epoch: Option<LeaderEpoch>,
+    compared_epoch: Option<LeaderEpoch>,
+    /// The leader epoch in which the log was found to lack uploaded records. Only the end of its recovery
+    /// ends that doubt, because a log that is being downloaded may look whole.
+    behind_epoch: Option<LeaderEpoch>,
+    /// The leader epoch in which the recovery from the object store has ended.
+    recovered_epoch: Option<LeaderEpoch>,
     /// A copy of what the log says, because each commit round of a follower asks.
     is_end_verified: bool,
     /// Whether the registration says that the log may lack records at its end.
-    is_unknown_end_reported: bool,
+    has_reported_may_lack_end: bool,
     /// Whether the whole log is being read, because a follower is to drop its own.
     is_verifying: bool,
     /// The registration's.
@@ -31,15 +36,27 @@ pub(super) struct IntegrityState {
     conflict: Option<Range<Offset>>,
 }
 
+impl IntegrityState {
+    /// Whether nothing is left to find out about the log.
+    pub(super) fn is_settled(&self) -> bool {
+        self.is_end_verified && self.conflict.is_none()
+    }
+}
+
 impl Partition {
-    /// Takes a registration. `is_elected` says whether this node would begin to lead by it. Returns
-    /// whether it has to wait instead.
+    /// Whether there is a sign that the log lacks acknowledged records at its end.
+    pub(in crate::stream) fn may_lack_end(&self) -> bool {
+        self.log.end_state() == EndState::Unknown
+    }
+
+    /// Takes a registration. `is_new_leader` says whether it elects this node in an epoch in which it
+    /// does not lead yet.
     pub(super) fn register_integrity(
         &self,
         state: &mut ReplicaState,
         registration: &PartitionRegistration,
-        is_elected: bool,
-    ) -> bool {
+        is_new_leader: bool,
+    ) {
         if state.epoch.is_none() {
             self.recall_damage(registration);
             state.integrity.is_end_verified = self.log.end_state() == EndState::Verified;
@@ -49,34 +66,101 @@ impl Partition {
             self.log.request_attention();
         }
         // A mirror has the epochs of another cluster.
-        if (is_elected || state.epoch.is_none()) && registration.mirror.is_none() {
+        if (is_new_leader || state.epoch.is_none()) && registration.mirror.is_none() {
             self.check_last_epoch(registration.leader_epoch);
         }
-        let (integrity, epoch) = (&mut state.integrity, Some(registration.leader_epoch));
-        integrity.unclean_epoch = registration.unclean_epoch;
-        integrity.is_unknown_end_reported = registration.may_lack_end(self.node);
-        let compares = registration.replicas.len() > 1
-            && (!integrity.is_end_verified || registration.has_conflict())
-            && integrity.checked_epoch != epoch
-            && registration.unclean_epoch != epoch;
-        let needs_replay = || self.log.is_damaged() && self.log.damage().needs_replay;
-        // Before cluster version 5 the other nodes may be unable to answer.
-        integrity.awaits_check =
-            is_elected && self.signals.reports_damage() && (compares || needs_replay());
-        if is_elected && !integrity.awaits_check {
-            if needs_replay() {
-                self.log.skip_replay();
-            }
-            if self.log.end_state() == EndState::Unknown {
-                tracing::error!(
-                    topic = %self.topic, partition = %self.index(), log_end = %self.log.offsets().log_end,
-                    "the replica leads although acknowledged records may be missing at its end: no other replica has more"
-                );
-            }
-            self.set_end_verified(state);
-            self.set_conflict(state, None);
+        state.integrity.unclean_epoch = registration.unclean_epoch;
+        state.integrity.has_reported_may_lack_end = registration.may_lack_end(self.node);
+    }
+
+    /// What keeps this node from leading in the epoch in which it is elected.
+    pub(super) fn doubts(
+        &self,
+        state: &mut ReplicaState,
+        registration: &PartitionRegistration,
+        remote: Option<&RemoteLog>,
+    ) -> Doubts {
+        if registration.pending_reset().is_some() || registration.recovery.is_some() {
+            // Both change the log first.
+            return Doubts::default();
         }
-        state.integrity.awaits_check
+        let (integrity, epoch) = (&mut state.integrity, Some(registration.leader_epoch));
+        let is_recovered = integrity.recovered_epoch == epoch;
+        if !is_recovered
+            && integrity.behind_epoch != epoch
+            && let Some(remote) = remote.filter(|it| self.lacks_uploads(registration, it))
+        {
+            tracing::warn!(
+                topic = %self.topic, partition = %self.index(), log_end = %self.log.offsets().log_end, remote_end = %remote.next_offset(),
+                "the elected replica has lost records, which it gets from another replica or from the object store before it leads"
+            );
+            // Those after the remote end may be lost as well.
+            self.log.set_end_state(EndState::Unknown);
+            (integrity.behind_epoch, integrity.is_end_verified) = (epoch, false);
+        }
+        // Before cluster version 5 the other nodes may be unable to answer.
+        let has_checks = self.signals.reports_damage();
+        Doubts {
+            needs_comparison: has_checks
+                && registration.replicas.len() > 1
+                && (!integrity.is_end_verified || registration.has_conflict())
+                && integrity.compared_epoch != epoch
+                && registration.unclean_epoch != epoch,
+            needs_replay: has_checks && self.needs_replay(),
+            lacks_uploads: integrity.behind_epoch == epoch && !is_recovered,
+        }
+    }
+
+    fn needs_replay(&self) -> bool {
+        self.log.is_damaged() && self.log.damage().needs_replay
+    }
+
+    /// Whether the uploads show that the log lacks committed records.
+    fn lacks_uploads(&self, registration: &PartitionRegistration, remote: &RemoteLog) -> bool {
+        #[cfg(any(test, feature = "testing"))]
+        if crate::planted_bugs::is_planted(crate::planted_bugs::PlantedBug::LeaderIgnoresStore) {
+            return false;
+        }
+        // The source of a mirror ends its transactions, or else the takeover does.
+        let ends_own_transactions = || {
+            let marks = registration.mirror.as_deref();
+            let takeover = marks.and_then(|it| it.takeover).map(|it| it.epoch);
+            !registration.is_mirror() && self.log.offsets_and_last_epoch().1 >= takeover
+        };
+        match self.continuation(remote, false) {
+            Continuation::Behind => true,
+            Continuation::Diverged => false,
+            Continuation::Continues => {
+                self.log.end_state() != EndState::Verified
+                    && ends_own_transactions()
+                    && self.lacks_markers(remote)
+            }
+        }
+    }
+
+    /// This node begins to lead, so its log is the one that counts.
+    pub(super) fn trust_log(&self, state: &mut ReplicaState, remote: Option<&RemoteLog>) {
+        if self.needs_replay() {
+            self.log.skip_replay();
+        }
+        let (topic, partition) = (&self.topic, self.index());
+        let log_end = self.log.offsets().log_end;
+        if self.may_lack_end() {
+            tracing::error!(
+                %topic, %partition, %log_end,
+                "the replica leads although acknowledged records may be missing at its end: no other replica has more"
+            );
+        }
+        if let Some(remote) = remote
+            && self.continuation(remote, false) == Continuation::Diverged
+        {
+            tracing::error!(
+                %topic, %partition, %log_end, remote_end = %remote.end,
+                "the log has newer records at offsets that were uploaded before. It keeps them; earlier backups have the older ones"
+            );
+        }
+        self.set_end_verified(state);
+        self.set_conflict(state, None);
     }
 
     /// See [`crate::log::Log::check_last_epoch`].
@@ -131,8 +215,8 @@ impl Partition {
         is_changed
     }
 
-    /// Rule 24: refuses a session whose leader lacks records that are committed here. Otherwise returns
-    /// why the log may be truncated to the resume point.
+    /// Rule keep-committed: refuses a session whose leader lacks records that are committed here.
+    /// Otherwise returns why the log may be truncated to the resume point.
     pub(super) fn defend_committed_records(
         &self,
         point: &ResumePoint,
@@ -173,7 +257,7 @@ impl Partition {
     /// trusts an eligible follower beyond what their epochs prove, but an old copy may have records that
     /// the replica has replaced since.
     pub(super) fn proven_end(&self, point: &ResumePoint) -> Option<Offset> {
-        if self.log.end_state() != EndState::Unknown || self.state.lock().is_mirror() {
+        if !self.may_lack_end() || self.state.lock().is_mirror() {
             return None;
         }
         let offsets = self.log.offsets();
@@ -190,9 +274,9 @@ impl Partition {
             .is_some_and(|it| point.truncate_to < it.purged_end);
         is_behind_purge
             && point.truncate_to > self.log.offsets().local_start
-            && self.log.end_state() == EndState::Unknown
+            && self.may_lack_end()
             && self.signals.reports_damage()
-            && !self.state.lock().integrity.is_unknown_end_reported
+            && !self.state.lock().integrity.has_reported_may_lack_end
     }
 
     /// What the metadata should say of this replica.
@@ -209,20 +293,21 @@ impl Partition {
         Damage {
             is_unrepairable: !holes.is_empty() && self.log.is_unrepairable(),
             holes,
-            may_lack_end: self.log.end_state() == EndState::Unknown,
+            may_lack_end: self.may_lack_end(),
             conflict: self.state.lock().integrity.conflict.clone(),
         }
     }
 
-    /// The leader epoch in which this node waits for a check to lead.
-    pub(in crate::stream) fn check_epoch(&self) -> Option<LeaderEpoch> {
-        let state = self.state.lock();
-        state.epoch.filter(|_| state.integrity.awaits_check)
+    /// No other replica has more, so the next registration of this epoch needs no comparison.
+    pub(in crate::stream) fn pass_comparison(&self, epoch: LeaderEpoch) {
+        self.state.lock().integrity.compared_epoch = Some(epoch);
     }
 
-    /// Lets the next registration of this epoch make this node the leader.
-    pub(in crate::stream) fn pass_check(&self, epoch: LeaderEpoch) {
-        self.state.lock().integrity.checked_epoch = Some(epoch);
+    /// The log has all that the object store can give it, so the next registration of this epoch needs no
+    /// recovery.
+    pub(in crate::stream) fn pass_recovery(&self, epoch: LeaderEpoch) {
+        let integrity = &mut self.state.lock().integrity;
+        integrity.recovered_epoch = integrity.recovered_epoch.max(Some(epoch));
     }
 
     /// The newest leader epoch that this replica knows. `None` if its records must not be copied,
@@ -230,7 +315,7 @@ impl Partition {
     pub(in crate::stream) fn epoch_for_peers(&self) -> Option<LeaderEpoch> {
         let state = self.state.lock();
         let is_outdated =
-            state.is_closed || state.is_stale(self.node) || state.due_reset().is_some();
+            state.is_closed() || state.is_stale(self.node) || state.due_reset().is_some();
         state.epoch.filter(|_| !is_outdated)
     }
 
@@ -242,6 +327,8 @@ impl Partition {
         if let Some(follower) = self.state.lock().follower_mut() {
             follower.streaming = None;
         }
-        self.log.replay_repaired()
+        let replayed = self.log.replay_repaired();
+        self.state.lock().validate(self.node, &self.log.offsets());
+        replayed
     }
 }

@@ -71,7 +71,10 @@ impl Partition {
             .filter(|(node, base)| *node == follower && *base >= offsets.local_start)
             .map(|(_, base)| base);
         // A remote end at the log start may be within a batch.
-        let remote_end = self.tiered_end().filter(|end| *end > offsets.log_start);
+        let remote_end = self
+            .tiered_end()
+            .map(|end| end.min(self.log.uploaded_end()));
+        let remote_end = remote_end.filter(|end| *end > offsets.log_start);
         let purged_end = self.log.with_purge_state(|purge| purge.end());
         let leader_log = LeaderLog {
             has_exact_epochs: self.signals.reports_damage()

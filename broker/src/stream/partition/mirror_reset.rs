@@ -60,9 +60,8 @@ impl Partition {
                 log_start = %after.log_start, log_end = %after.log_end, "the log of a mirror partition was reset to continue that of its source"
             );
         }
+        self.log_changed();
         let mut state = self.state.lock();
-        state.flushed_end = after.flushed_end;
-        state.high_watermark = after.high_watermark;
         if let Some(mirror) = state
             .mirror
             .as_mut()

@@ -4,7 +4,8 @@
 use chronik_base::ids::{LeaderEpoch, NodeId, Offset};
 
 use super::Partition;
-use super::state::ReplicaState;
+use super::role::Prerequisite;
+use super::state::{ReplicaState, Role};
 use crate::log::{AppendError, EpochEntry};
 use crate::metadata::mirror::{LogReset, MirrorMarks};
 use crate::stream::replication::FollowerState;
@@ -13,8 +14,6 @@ use crate::stream::replication::FollowerState;
 pub(super) struct MirrorState {
     /// Of the newest registration.
     pub(super) marks: MirrorMarks,
-    /// Set if this node is elected, and has no role until it has reset its log.
-    pub(super) due_reset: Option<LogReset>,
     /// After this process has truncated the log: the newest epoch that it had, and its new end.
     pub(super) truncation: Option<(LeaderEpoch, Offset)>,
     /// The epoch history of the leader, at the start of its newest session.
@@ -35,19 +34,21 @@ impl ReplicaState {
         self.mirror.as_ref().is_some_and(|it| it.marks.is_mirror)
     }
 
-    /// Takes the marks of a new registration. `is_elected` says whether it makes this node the leader.
-    pub(super) fn set_mirror_marks(&mut self, marks: Option<&MirrorMarks>, is_elected: bool) {
+    /// Takes the marks of a new registration.
+    pub(super) fn set_mirror_marks(&mut self, marks: Option<&MirrorMarks>) {
         let Some(marks) = marks else {
             self.mirror = None;
             return;
         };
-        let mirror = self.mirror.get_or_insert_default();
-        mirror.marks.clone_from(marks);
-        mirror.due_reset = marks.reset.filter(|_| is_elected);
+        self.mirror.get_or_insert_default().marks.clone_from(marks);
     }
 
+    /// The reset that this node has to perform before it leads.
     pub(super) fn due_reset(&self) -> Option<LogReset> {
-        self.mirror.as_ref()?.due_reset
+        match self.role {
+            Role::LeaderElect(Prerequisite::MirrorReset(reset)) => Some(reset),
+            _ => None,
+        }
     }
 
     /// Whether a replica may have records that a reset has removed.

@@ -13,6 +13,7 @@
 //! Waiters are notified after all locks are released.
 
 mod append;
+mod continuation;
 mod delete_records;
 mod epochs;
 mod follower;
@@ -28,6 +29,7 @@ mod read;
 mod recovery;
 mod registration;
 mod remote;
+mod role;
 mod state;
 mod suspension;
 mod takeover;
@@ -42,7 +44,8 @@ use tokio::sync::Notify;
 pub use self::append::{Acks, AppendReceipt, AppendRequest};
 pub use self::mirror::MirrorPosition;
 pub use self::read::ReadRequest;
-pub use self::recovery::LogRecovery;
+pub use self::recovery::{LogRecovery, RecoveryCause};
+pub(super) use self::role::Prerequisite;
 use self::state::{ReplicaState, Role};
 use super::PartitionError;
 use super::follower_session::FollowerSession;
@@ -120,10 +123,29 @@ impl Partition {
     pub fn check_leader(&self, client_epoch: Option<i32>) -> Result<LeaderEpoch, PartitionError> {
         let state = self.state.lock();
         let epoch = state.check_epoch(client_epoch)?;
-        match state.role {
-            Role::Leader(_) => Ok(epoch),
-            Role::Follower(_) | Role::Offline => Err(PartitionError::NotLeader),
-        }
+        state
+            .leader()
+            .map(|_| epoch)
+            .ok_or(PartitionError::NotLeader)
+    }
+
+    /// The epoch in which this node is elected, and what it has to do before it leads.
+    pub(super) fn prerequisite(&self) -> Option<(LeaderEpoch, Prerequisite)> {
+        self.state.lock().prerequisite()
+    }
+
+    /// The epoch in which this node waits for this to lead.
+    pub(super) fn epoch_awaiting(&self, prerequisite: Prerequisite) -> Option<LeaderEpoch> {
+        let (epoch, awaited) = self.prerequisite()?;
+        (awaited == prerequisite).then_some(epoch)
+    }
+
+    /// To be called with the lock of the session, after a change of the log that was no append.
+    fn log_changed(&self) {
+        let mut state = self.state.lock();
+        let offsets = self.log.offsets();
+        state.set_offsets(&offsets);
+        state.validate(self.node, &offsets);
     }
 
     /// Whether a consumer at the end of this log should wait here for more records. False for a
@@ -132,7 +154,7 @@ impl Partition {
     pub fn receives_records(&self) -> bool {
         match &self.state.lock().role {
             Role::Follower(follower) => follower.streaming.is_some(),
-            Role::Leader(_) | Role::Offline => true,
+            _ => true,
         }
     }
 
@@ -141,13 +163,12 @@ impl Partition {
     pub fn check_replica(&self, client_epoch: Option<i32>) -> Result<LeaderEpoch, PartitionError> {
         let state = self.state.lock();
         let epoch = state.check_epoch(client_epoch)?;
-        // A reset is the exception to that (mirroring rule 8).
-        let is_reset =
-            state.due_reset().is_some() || (state.leader().is_none() && state.is_stale(self.node));
-        if state.is_closed || state.is_recovering || state.integrity.awaits_check || is_reset {
-            return Err(PartitionError::NotLeader);
+        match state.role {
+            Role::Leader(_) => Ok(epoch),
+            // A reset is the exception to that (mirroring rule 8).
+            Role::Follower(_) | Role::Offline if !state.is_stale(self.node) => Ok(epoch),
+            _ => Err(PartitionError::NotLeader),
         }
-        Ok(epoch)
     }
 }
 

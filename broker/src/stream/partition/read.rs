@@ -79,7 +79,7 @@ impl Partition {
         {
             let mut state = self.state.lock();
             // After the deletion there will be nothing to wait for.
-            if !state.is_closed {
+            if !state.is_closed() {
                 let bound = if read_committed {
                     self.log.offsets().last_stable
                 } else {

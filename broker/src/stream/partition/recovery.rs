@@ -1,7 +1,8 @@
-//! The recovery of a leader whose log may not continue the records in the object store: after an
-//! unclean election, and after a restore (rule 20).
+//! The recovery of a leader whose log may not continue the records in the object store (rule
+//! continue-store).
 //!
-//! Such a replica does not lead until the metadata says that it has recovered. The mark survives
+//! Such a replica does not lead until it has recovered. After an unclean election or a restore the metadata
+//! says so. Otherwise its log does, for as long as it lacks an uploaded record or a marker. Both survive
 //! crashes and elections, and each step can be repeated, so a recovery may be interrupted anywhere.
 
 use std::sync::Arc;
@@ -12,6 +13,8 @@ use chronik_base::io::blocking;
 use chronik_base::record::batch::BatchHeader;
 
 use super::Partition;
+use super::continuation::Continuation;
+use super::role::Prerequisite;
 use crate::log::{
     AppendError, LeaderEpochCache, LocalStart, Log, LogError, OpenTransaction, trim_empty_batch,
 };
@@ -19,6 +22,24 @@ use crate::log::{TruncationReason, producer_state::ProducerStateManager};
 use crate::metadata::RemoteLog;
 use crate::stream::PartitionError;
 use crate::wal::Admission;
+
+/// Why a leader's log may not continue its remote log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RecoveryCause {
+    /// An eligible replica lacks committed records, as in an old copy of its data directory. The metadata
+    /// has no mark of this.
+    LostEnd,
+    UncleanElection,
+    ClusterRestore,
+    /// The restore of a single topic, whose producers may still run.
+    TopicRestore,
+}
+
+impl RecoveryCause {
+    pub fn is_restore(self) -> bool {
+        matches!(self, Self::ClusterRestore | Self::TopicRestore)
+    }
+}
 
 /// One attempt to make a leader's log continue its remote log.
 ///
@@ -28,16 +49,9 @@ pub struct LogRecovery {
     partition: Arc<Partition>,
     epoch: LeaderEpoch,
     remote: RemoteLog,
-    /// After `restart`, where the log must end. If it ends below, the disk has refused batches.
+    cause: RecoveryCause,
+    /// After `restart` or `resume`, where the log must end. If it ends below, the disk has refused batches.
     end: Option<Offset>,
-}
-
-impl Partition {
-    /// The leader epoch in which this node waits for a recovery to lead.
-    pub(in crate::stream) fn recovery_epoch(&self) -> Option<LeaderEpoch> {
-        let state = self.state.lock();
-        state.epoch.filter(|_| state.is_recovering)
-    }
 }
 
 impl LogRecovery {
@@ -45,11 +59,13 @@ impl LogRecovery {
         partition: Arc<Partition>,
         epoch: LeaderEpoch,
         remote: RemoteLog,
+        cause: RecoveryCause,
     ) -> Self {
         Self {
             partition,
             epoch,
             remote,
+            cause,
             end: None,
         }
     }
@@ -62,19 +78,24 @@ impl LogRecovery {
         self.epoch
     }
 
-    /// The partition's record in the metadata, which cannot change during a recovery.
+    /// The partition's record in the metadata when the attempt began.
     pub fn remote_log(&self) -> RemoteLog {
         self.remote
     }
 
-    /// Whether the log ends below the remote end, or has other records there.
-    pub fn needs_restart(&self) -> bool {
-        let (log, remote) = (self.partition.log(), &self.remote);
-        let offsets = log.offsets();
-        let shares_records = remote.end > remote.log_start.max(offsets.log_start);
-        offsets.flushed_end < remote.next_offset()
-            || (shares_records
-                && log.epoch_at(Offset::new(remote.end.get() - 1)) != remote.last_epoch)
+    pub fn cause(&self) -> RecoveryCause {
+        self.cause
+    }
+
+    fn continuation(&self) -> Continuation {
+        let is_unclean = self.cause != RecoveryCause::LostEnd;
+        self.partition.continuation(&self.remote, is_unclean)
+    }
+
+    /// Whether the log ends below the remote end, or has records there that a later leader has replaced.
+    /// Then it needs `restart` or `resume`.
+    pub fn is_behind(&self) -> bool {
+        self.continuation() == Continuation::Behind
     }
 
     /// Whether the recovery needs anything from the store.
@@ -83,7 +104,56 @@ impl LogRecovery {
         let needs_markers = || {
             !self.partition.is_mirror() && !log.transactions_open_below(self.remote.end).is_empty()
         };
-        self.remote.manifest.is_some() && (self.needs_restart() || needs_markers())
+        self.remote.manifest.is_some()
+            && match self.continuation() {
+                Continuation::Continues => needs_markers(),
+                Continuation::Behind => true,
+                Continuation::Diverged => false,
+            }
+    }
+
+    /// Whether the log is an intact beginning of the remote log, which has these epochs.
+    pub fn is_prefix(&self, epochs: &LeaderEpochCache) -> bool {
+        let (log, remote) = (self.partition.log(), &self.remote);
+        let offsets = log.offsets();
+        let end = offsets.log_end;
+        let has_same_epoch = |last| {
+            log.epoch_at(last)
+                .is_some_and(|it| Some(it) == epochs.epoch_at(last))
+        };
+        // A restore may have skipped objects, and the leaders of a mirror may have had other batches in
+        // the same epoch.
+        !self.cause.is_restore()
+            && !self.partition.is_mirror()
+            && !log.is_damaged()
+            && offsets.log_start.max(remote.log_start) < end
+            && end < remote.end
+            && has_same_epoch(Offset::new(end.get() - 1))
+    }
+
+    /// Keeps a log that `is_prefix`, instead of `restart`. Returns the offset from which `append` has to
+    /// get the batches, and the transactions that are open there. Their outcome is unknown, so they count
+    /// as aborted.
+    pub async fn resume(&mut self) -> Result<(Offset, Vec<OpenTransaction>), PartitionError> {
+        let prepare = |log: &Log| {
+            log.flush()?;
+            // This node may have led without appending anything.
+            log.forget_empty_epochs();
+            let end = log.offsets().log_end;
+            let open = log.transactions_open_below(end).into_iter();
+            let open = open.filter_map(|it| {
+                Some(OpenTransaction {
+                    producer_id: it.producer_id,
+                    producer_epoch: it.epoch,
+                    first: it.transaction_start?,
+                    is_aborted: true,
+                })
+            });
+            Ok((end, open.collect()))
+        };
+        let (end, open) = self.change_log(prepare).await?;
+        self.end = Some(end);
+        Ok((end, open))
     }
 
     /// Drops the log. That of a tiered topic begins again at the remote end, with the epochs and the
@@ -128,9 +198,11 @@ impl LogRecovery {
     ///
     /// # Panics
     ///
-    /// Before `restart`.
+    /// Before `restart` or `resume`.
     pub async fn append(&mut self, batches: Bytes) -> Result<(), PartitionError> {
-        let end = self.end.expect("the log is dropped before a download");
+        let end = self
+            .end
+            .expect("a download begins with `restart` or `resume`");
         let admission = self.partition.log().admit(batches.len()).await;
         let remote = self.remote;
         let append = move |log: &Log| append_batches(log, end, batches, &remote, admission);
@@ -144,13 +216,15 @@ impl LogRecovery {
     ///
     /// # Panics
     ///
-    /// Before `restart`.
+    /// Before `restart` or `resume`.
     pub async fn skip(
         &mut self,
         hole_end: Offset,
         open: Vec<OpenTransaction>,
     ) -> Result<(), PartitionError> {
-        let end = self.end.expect("the log is dropped before a download");
+        let end = self
+            .end
+            .expect("a download begins with `restart` or `resume`");
         let end_transactions = move |log: &Log| {
             flush_to(log, end)?;
             let count = log.transactions_open_below(end).len() as u64;
@@ -184,7 +258,12 @@ impl LogRecovery {
     /// Ends the transactions that are open at the remote end, as `open` says, and makes the log
     /// durable. Afterwards the metadata may be told.
     pub async fn finish(self, open: &[OpenTransaction]) -> Result<(), PartitionError> {
+        if self.end.is_none() && self.continuation() == Continuation::Diverged {
+            // The store knows nothing of its records and transactions.
+            return self.keep_local_log().await;
+        }
         let (remote, epoch, downloaded_end) = (self.remote, self.epoch, self.end);
+        let forgets_producers = self.cause == RecoveryCause::TopicRestore;
         let open = open.to_vec();
         // The source of a mirror sends the markers itself, and has lower epochs (mirroring rule 4).
         let is_mirror = self.partition.is_mirror();
@@ -201,6 +280,10 @@ impl LogRecovery {
             flush_to(log, log.offsets().log_end.max(remote.next_offset()))?;
             if !is_mirror {
                 flush_to(log, log.end_transactions_below(remote.end, &open, epoch)?)?;
+                if forgets_producers {
+                    // They have gone on since the backup, and would get a fatal error for their next batch.
+                    flush_to(log, log.forget_producers(epoch)?)?;
+                }
             }
             // These records are committed, also while the ISR is too small to commit more.
             log.advance_high_watermark(remote.next_offset());
@@ -215,7 +298,8 @@ impl LogRecovery {
     pub async fn keep_local_log(&self) -> Result<(), PartitionError> {
         let log_start = self.remote.log_start;
         if self.partition.offsets().flushed_end >= log_start {
-            return Ok(());
+            // A download may have begun.
+            return self.change_log(|log| Ok(log.flush()?)).await;
         }
         let start = LocalStart::at(log_start);
         self.change_log(|log| {
@@ -233,10 +317,12 @@ impl LogRecovery {
         let log = self.partition.log();
         let changed = blocking(move || {
             let _session = partition.session.lock();
-            if partition.recovery_epoch() != Some(epoch) {
+            if partition.epoch_awaiting(Prerequisite::RemoteRecovery) != Some(epoch) {
                 return Err(PartitionError::NotLeader);
             }
-            change(&partition.log)
+            let changed = change(&partition.log);
+            partition.log_changed();
+            changed
         });
         tokio::select! {
             biased;
@@ -262,7 +348,7 @@ fn append_batches(
     while !batches.is_empty() {
         let header = BatchHeader::read_stored(&batches).map_err(|error| corrupt(&error))?;
         let mut batch = batches.split_to(header.size());
-        if header.end() <= remote.log_start {
+        if header.end() <= end.max(remote.log_start) {
             continue;
         }
         if header.end() > remote.end {

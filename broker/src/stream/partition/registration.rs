@@ -7,9 +7,10 @@ use chronik_base::ids::LeaderEpoch;
 
 use super::Partition;
 use super::high_watermark::DueWaiters;
-use super::state::{FollowerRole, LeaderRole, ReplicaState, Role};
+use super::role::{Doubts, NextRole, choose_role};
+use super::state::{FollowerRole, LeaderRole, ReplicaState, Role, StreamingSession};
 use crate::log::LogConfig;
-use crate::metadata::PartitionRegistration;
+use crate::metadata::{PartitionRegistration, RemoteLog};
 use crate::stream::append_subscribers::AppendSubscribers;
 use crate::stream::isr::Isr;
 use crate::stream::isr_planner::IsrPlanner;
@@ -32,18 +33,19 @@ impl Partition {
         due.notify();
     }
 
-    /// Applies a registration. `leads` says whether it makes this node the leader. Returns the
+    /// Applies a registration. `is_elected` says whether it makes this node the leader. Returns the
     /// leader epoch if this node begins to lead in it.
     ///
-    /// `min_insync` is `min.insync.replicas` in the image of the registration: an ISR is held to
-    /// the minimum under which it was committed.
+    /// `remote` and `min_insync`, which is `min.insync.replicas`, are from the image of the
+    /// registration: an ISR is held to the minimum under which it was committed.
     ///
     /// Waits while this replica truncates its log for an earlier leader. If its data directory goes
     /// offline meanwhile, the replica is suspended instead.
     pub(in crate::stream) fn register(
         &self,
         registration: &PartitionRegistration,
-        leads: bool,
+        remote: Option<&RemoteLog>,
+        is_elected: bool,
         min_insync: usize,
     ) -> Option<LeaderEpoch> {
         let epoch = registration.leader_epoch;
@@ -55,6 +57,9 @@ impl Partition {
         };
         let gate = self.append_gate.write();
         let mut state = self.state.lock();
+        if state.is_closed() {
+            return None;
+        }
         debug_assert!(
             state.epoch.is_none_or(|known| known <= epoch),
             "leader epochs never decrease"
@@ -65,31 +70,43 @@ impl Partition {
         if was_mirror != registration.is_mirror() {
             self.log.set_is_mirror(!was_mirror);
         }
-        state.set_mirror_marks(registration.mirror.as_deref(), leads);
-        // A reset comes first, because a recovery would compare the records that it drops.
-        let leads = leads && state.due_reset().is_none();
-        state.is_recovering = leads && registration.recovery.is_some();
-        let leads = leads && !state.is_recovering;
-        let is_elected = leads && state.led_epoch() != Some(epoch);
-        let awaits_check = self.register_integrity(&mut state, registration, is_elected);
-        let (leads, is_elected) = (leads && !awaits_check, is_elected && !awaits_check);
-        if is_elected {
-            self.begin_leading(&mut state, registration, minimum_isr, was_mirror, &mut due);
-        } else if leads {
-            self.update_isr(&mut state, registration, minimum_isr);
+        state.set_mirror_marks(registration.mirror.as_deref());
+        let is_new_leader = is_elected && state.led_epoch() != Some(epoch);
+        self.register_integrity(&mut state, registration, is_new_leader);
+        let doubts = if is_new_leader {
+            self.doubts(&mut state, registration, remote)
         } else {
-            self.begin_following(&mut state, registration, &mut due);
+            Doubts::default()
+        };
+        let role = choose_role(self.node, registration, is_elected, doubts);
+        match role {
+            NextRole::Leader if is_new_leader => {
+                self.trust_log(&mut state, remote);
+                self.begin_leading(&mut state, registration, minimum_isr, was_mirror, &mut due);
+            }
+            NextRole::Leader => self.update_isr(&mut state, registration, minimum_isr),
+            NextRole::LeaderElect(prerequisite) => {
+                self.stand_by(&mut state, epoch, &mut due);
+                state.role = Role::LeaderElect(prerequisite);
+            }
+            NextRole::Follower(leader) => {
+                let streaming = self.stand_by(&mut state, epoch, &mut due);
+                state.role = Role::Follower(FollowerRole { leader, streaming });
+            }
+            NextRole::Offline => drop(self.stand_by(&mut state, epoch, &mut due)),
         }
         due.append(self.advance_leader(&mut state));
+        state.validate(self.node, &self.log.offsets());
         drop(state);
-        if is_elected && registration.mirror.is_some() {
+        let begins_to_lead = is_new_leader && role == NextRole::Leader;
+        if begins_to_lead && registration.mirror.is_some() {
             self.finish_takeover();
         }
         drop(gate);
         drop(session);
         due.notify();
         self.low_watermark_moves.notify_waiters();
-        is_elected.then_some(epoch)
+        begins_to_lead.then_some(epoch)
     }
 
     fn begin_leading(
@@ -141,8 +158,7 @@ impl Partition {
         let mut isr = Isr::new(&registration.replicas, &registration.isr, minimum_isr);
         isr.flushed(self.node, offsets.flushed_end);
         state.epoch = Some(epoch);
-        state.flushed_end = offsets.flushed_end;
-        state.high_watermark = offsets.high_watermark;
+        state.set_offsets(&offsets);
         state.role = Role::Leader(Box::new(LeaderRole {
             epoch_start: offsets.log_end,
             leads_since,
@@ -182,24 +198,21 @@ impl Partition {
         }
     }
 
-    fn begin_following(
+    /// Enters an epoch in which this node does not lead, or not yet, and leaves the replica offline.
+    /// Returns the session that it had in that epoch as a follower.
+    fn stand_by(
         &self,
         state: &mut ReplicaState,
-        registration: &PartitionRegistration,
+        epoch: LeaderEpoch,
         due: &mut DueWaiters,
-    ) {
-        let is_new_epoch = state.epoch != Some(registration.leader_epoch);
-        let streaming = match self.end_role(state, due) {
-            Role::Follower(follower) if !is_new_epoch => follower.streaming,
-            _ => None,
-        };
+    ) -> Option<StreamingSession> {
+        let is_same_epoch = state.epoch.replace(epoch) == Some(epoch);
+        let before = self.end_role(state, due);
         fail_waiters(state, due);
         self.release_purge_holds();
-        state.epoch = Some(registration.leader_epoch);
-        // The registration may name this node, but for an earlier start of its process, or before
-        // its recovery, reset or check. Then there is no leader to follow.
-        if let Some(leader) = registration.leader.filter(|leader| *leader != self.node) {
-            state.role = Role::Follower(FollowerRole { leader, streaming });
+        match before {
+            Role::Follower(follower) if is_same_epoch => follower.streaming,
+            _ => None,
         }
     }
 
@@ -245,12 +258,7 @@ impl Partition {
             let mut state = self.state.lock();
             let role = self.end_role(&mut state, &mut due);
             fail_waiters(&mut state, &mut due);
-            state.is_closed = true;
-            state.is_recovering = false;
-            state.integrity.awaits_check = false;
-            if let Some(mirror) = &mut state.mirror {
-                mirror.due_reset = None;
-            }
+            state.role = Role::Closed;
             role
         };
         drop(gate);

@@ -7,6 +7,7 @@ use chronik_base::ids::{LeaderEpoch, NodeId, Offset, PartitionEpoch, TopicPartit
 
 use super::integrity::IntegrityState;
 use super::mirror_state::MirrorState;
+use super::role::Prerequisite;
 use crate::log::LogOffsets;
 use crate::stream::PartitionError;
 use crate::stream::append_subscribers::AppendSubscribers;
@@ -23,10 +24,6 @@ pub(super) struct ReplicaState {
     /// The newest leader epoch in the metadata; `None` before the first registration.
     pub(super) epoch: Option<LeaderEpoch>,
     pub(super) role: Role,
-    /// Whether the replica was deleted.
-    pub(super) is_closed: bool,
-    /// Whether this node is elected, and has no role until its log is recovered (rule 20).
-    pub(super) is_recovering: bool,
     /// One past the last record on disk, as far as the log has reported it.
     pub(super) flushed_end: Offset,
     pub(super) high_watermark: Offset,
@@ -42,11 +39,16 @@ pub(super) struct ReplicaState {
     pub(super) integrity: IntegrityState,
 }
 
+/// [`super::role::choose_role`] chooses it.
 pub(super) enum Role {
     Leader(Box<LeaderRole>),
+    /// This node is elected, and does not lead yet.
+    LeaderElect(Prerequisite),
     Follower(FollowerRole),
-    /// The partition has no leader, or this replica is not registered (any more).
+    /// The partition has no leader, or this replica is not registered yet.
     Offline,
+    /// The replica is deleted or suspended. This role never ends.
+    Closed,
 }
 
 /// State of a replica that leads its partition.
@@ -98,8 +100,6 @@ impl ReplicaState {
         Self {
             epoch: None,
             role: Role::Offline,
-            is_closed: false,
-            is_recovering: false,
             flushed_end: offsets.flushed_end,
             high_watermark: offsets.high_watermark,
             lost_appends: 0,
@@ -111,6 +111,82 @@ impl ReplicaState {
         }
     }
 
+    /// Panics if an invariant is broken, in debug builds. `log` has the present offsets of the log, which
+    /// nobody may be truncating.
+    pub(super) fn validate(&self, node: NodeId, log: &LogOffsets) {
+        if !cfg!(debug_assertions) {
+            return;
+        }
+        assert!(
+            self.high_watermark <= self.flushed_end && self.flushed_end <= log.flushed_end,
+            "only durable records are committed or acknowledged: {} <= {} in {log:?}",
+            self.high_watermark,
+            self.flushed_end
+        );
+        assert!(
+            self.high_watermark <= log.high_watermark,
+            "the log has each high watermark first: {} in {log:?}",
+            self.high_watermark
+        );
+        let has_waiters = !self.awaiting_flush.is_empty() || !self.awaiting_commit.is_empty();
+        #[cfg(any(test, feature = "testing"))]
+        let has_waiters = has_waiters
+            && !crate::planted_bugs::is_planted(
+                crate::planted_bugs::PlantedBug::WaiterSurvivesEpoch,
+            );
+        assert!(
+            !has_waiters || self.leader().is_some(),
+            "appends wait only at a leader (rule 9)"
+        );
+        assert!(
+            self.epoch.is_some() || matches!(self.role, Role::Offline | Role::Closed),
+            "only a registration gives a role"
+        );
+        let reset = self.mirror.as_ref().and_then(|it| it.marks.reset);
+        match &self.role {
+            Role::Leader(leader) => {
+                assert!(Some(leader.leads_since) <= self.epoch);
+                assert!(leader.isr.is_member(node), "a leader is in its ISR");
+                assert!(reset.is_none(), "a reset comes before the leadership");
+                assert!(
+                    self.integrity.is_settled(),
+                    "a leader's log is the one that counts: {:?}",
+                    self.integrity
+                );
+            }
+            Role::LeaderElect(prerequisite) => assert!(
+                reset.is_none_or(|it| *prerequisite == Prerequisite::MirrorReset(it)),
+                "a reset comes first"
+            ),
+            Role::Follower(follower) => {
+                assert_ne!(follower.leader, node, "no replica follows itself");
+                let session = follower.streaming.as_ref();
+                assert!(
+                    session.is_none_or(|it| Some(it.id.epoch) == self.epoch),
+                    "a session ends with its epoch (rule 4)"
+                );
+            }
+            Role::Offline | Role::Closed => {}
+        }
+    }
+
+    /// Takes over the offsets of a log that was truncated, or has begun again.
+    pub(super) fn set_offsets(&mut self, log: &LogOffsets) {
+        (self.flushed_end, self.high_watermark) = (log.flushed_end, log.high_watermark);
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        matches!(self.role, Role::Closed)
+    }
+
+    /// The epoch in which this node is elected, and what it waits for.
+    pub(super) fn prerequisite(&self) -> Option<(LeaderEpoch, Prerequisite)> {
+        match self.role {
+            Role::LeaderElect(prerequisite) => Some((self.epoch?, prerequisite)),
+            _ => None,
+        }
+    }
+
     /// The leader epoch, if this node leads in it.
     pub(super) fn led_epoch(&self) -> Option<LeaderEpoch> {
         self.leader().and(self.epoch)
@@ -119,14 +195,14 @@ impl ReplicaState {
     pub(super) fn leader(&self) -> Option<&LeaderRole> {
         match &self.role {
             Role::Leader(leader) => Some(leader),
-            Role::Follower(_) | Role::Offline => None,
+            _ => None,
         }
     }
 
     pub(super) fn leader_mut(&mut self) -> Option<&mut LeaderRole> {
         match &mut self.role {
             Role::Leader(leader) => Some(leader),
-            Role::Follower(_) | Role::Offline => None,
+            _ => None,
         }
     }
 
@@ -174,7 +250,7 @@ impl ReplicaState {
     pub(super) fn follower_mut(&mut self) -> Option<&mut FollowerRole> {
         match &mut self.role {
             Role::Follower(follower) => Some(follower),
-            Role::Leader(_) | Role::Offline => None,
+            _ => None,
         }
     }
 
@@ -184,7 +260,7 @@ impl ReplicaState {
             epoch: self.epoch,
             leader: match &self.role {
                 Role::Follower(follower) => Some(follower.leader),
-                Role::Leader(_) | Role::Offline => None,
+                _ => None,
             },
         }
     }

@@ -35,7 +35,7 @@ impl Partition {
     }
 
     pub(in crate::stream) fn is_closed(&self) -> bool {
-        self.state.lock().is_closed
+        self.state.lock().is_closed()
     }
 
     /// Whether no frame of a leader is being applied to the log.

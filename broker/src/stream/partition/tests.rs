@@ -714,7 +714,7 @@ fn txn_rule_1_a_coordinator_waits_through_a_small_isr_for_the_commit_or_another_
         node.flush();
         assert!(poll().is_pending());
         if is_deposed {
-            partition.register(&registration(2, &[0, 1], &[1]), false, 2);
+            partition.register(&registration(2, &[0, 1], &[1]), None, false, 2);
             assert!(matches!(
                 poll(),
                 Poll::Ready(Err(PartitionError::NotLeader))

@@ -2,10 +2,12 @@
 //!
 //! - `reports` tells the metadata plane which replicas of this node are damaged.
 //! - `leader_check` compares the log of a new leader with the others, if it may lack records.
+//!   `comparison` decides which is better.
 //! - `compare` compares what the scrubber has read with the other replicas.
 //! - `holes` fills holes with the batches of other replicas or of the object store, and `sources` decides with whose.
 
 mod compare;
+mod comparison;
 mod holes;
 mod leader_check;
 mod reports;

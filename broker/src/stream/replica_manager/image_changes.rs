@@ -18,8 +18,8 @@ pub(super) struct ImageChanges<'a> {
     image: &'a Image,
     pub(super) replicas: ReplicaMap,
     pub(super) events: Vec<LeadershipEvent>,
-    /// Whether a partition got other replicas, which may be followers of this node, or a recovery,
-    /// a reset or a check began or ended.
+    /// Whether a partition got other replicas, which may be followers of this node, or the prerequisite
+    /// of an elected replica has changed.
     pub(super) followers_changed: bool,
 }
 
@@ -65,7 +65,7 @@ impl<'a> ImageChanges<'a> {
         Ok(())
     }
 
-    /// Applies the registration of an open replica that has waited for its check.
+    /// Applies the registration of an open replica that has met a prerequisite.
     pub(super) fn register_again(&mut self, partition: &Arc<Partition>) {
         let id = partition.id();
         let is_open = self
@@ -376,17 +376,11 @@ impl<'a> ImageChanges<'a> {
         }
         let leads = self.leads(registration) && !is_ended;
         // First, so that a new leader never has an older remote end than its epoch.
-        partition.set_remote_bounds(self.image.remote_log(&id).map(remote_bounds));
-        let awaited = || {
-            (
-                partition.recovery_epoch(),
-                partition.reset_epoch(),
-                partition.check_epoch(),
-            )
-        };
-        let awaited_before = awaited();
-        let new_epoch = partition.register(registration, leads, min_insync);
-        self.followers_changed |= awaited() != awaited_before;
+        let remote = self.image.remote_log(&id);
+        partition.set_remote_bounds(remote.map(remote_bounds));
+        let awaited = partition.prerequisite();
+        let new_epoch = partition.register(registration, remote, leads, min_insync);
+        self.followers_changed |= partition.prerequisite() != awaited;
         if partition.is_closed() {
             return self.note_suspension(partition, led_epoch);
         }
@@ -466,6 +460,7 @@ fn remote_bounds(remote: &RemoteLog) -> RemoteBounds {
     RemoteBounds {
         log_start: remote.log_start,
         end: remote.end,
+        last_epoch: remote.last_epoch,
     }
 }
 

@@ -182,7 +182,8 @@ impl ReplicaManager {
         self.signals.enable_repairs();
     }
 
-    /// Applies the current registrations of these replicas again, after their checks. Blocks.
+    /// Applies the current registrations of these replicas again, because they have met a prerequisite.
+    /// Blocks.
     pub(super) fn register_again(&self, partitions: &[Arc<Partition>]) {
         let listeners = self.listeners.lock();
         let Some(image) = self.image.load_full() else {

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::ids::{LeaderEpoch, TopicPartition};
+use chronik_base::io::blocking;
 use chronik_base::io::rate_limited_log::RateLimitedLog;
 use tokio::sync::watch;
 
@@ -10,9 +12,11 @@ use super::ReplicaManager;
 use crate::log::RemotePolicy;
 use crate::metadata::propose::propose_each;
 use crate::metadata::{
-    Command, MAX_REMOTE_COMMITS, MetadataPlane, RemoteChange, RemoteCommit, RemoteLog,
+    Command, Image, LeaderRecovery, MAX_REMOTE_COMMITS, MetadataPlane, RemoteChange, RemoteCommit,
+    RemoteLog,
 };
-use crate::stream::{LogRecovery, Partition};
+use crate::stream::partition::Prerequisite;
+use crate::stream::{LogRecovery, Partition, RecoveryCause};
 
 /// The time after which `skip_recoveries` proposes again.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
@@ -27,10 +31,11 @@ impl ReplicaManager {
         self.logs.set_remote_policy(policy);
     }
 
-    /// A new attempt for each replica that has to recover before it leads (rule 20).
+    /// A new attempt for each replica that has to recover before it leads (rule continue-store).
     pub fn recoveries(&self) -> Vec<LogRecovery> {
+        let awaited_epoch = |it: &Partition| it.epoch_awaiting(Prerequisite::RemoteRecovery);
         let mut waiting = self.all();
-        waiting.retain(|partition| partition.recovery_epoch().is_some());
+        waiting.retain(|partition| awaited_epoch(partition).is_some());
         let Some(image) = self.image.load_full() else {
             return Vec::new();
         };
@@ -39,15 +44,34 @@ impl ReplicaManager {
             // The record must be that of the same epoch, and the replica may be an image behind.
             let epoch = image.partition(&id)?.leader_epoch;
             let remote = image.remote_log(&id).copied().unwrap_or(RemoteLog::EMPTY);
-            (partition.recovery_epoch() == Some(epoch))
-                .then(|| LogRecovery::new(partition, epoch, remote))
+            (awaited_epoch(&partition) == Some(epoch))
+                .then(|| LogRecovery::new(partition, epoch, remote, recovery_cause(&image, &id)))
         };
         waiting.into_iter().filter_map(recovery).collect()
+    }
+
+    /// Lets a replica lead whose recovery in this epoch has ended, as soon as the metadata has no mark.
+    pub async fn end_recovery(self: &Arc<Self>, partition: Arc<Partition>, epoch: LeaderEpoch) {
+        partition.pass_recovery(epoch);
+        let manager = Arc::clone(self);
+        blocking(move || manager.register_again(&[partition])).await;
     }
 
     /// Changes whenever the result of `recoveries` may have changed.
     pub fn recovery_changes(&self) -> watch::Receiver<u64> {
         self.signals.led_partitions_version()
+    }
+}
+
+fn recovery_cause(image: &Image, id: &TopicPartition) -> RecoveryCause {
+    // A restored cluster begins a new timeline, and a single topic is copied into the present one.
+    let manifest = image.remote_log(id).and_then(RemoteLog::manifest_object);
+    let is_copied = manifest.is_some_and(|it| Some(it.timeline) == image.writable_timeline());
+    match image.partition(id).and_then(|it| it.recovery) {
+        None => RecoveryCause::LostEnd,
+        Some(LeaderRecovery::Unclean) => RecoveryCause::UncleanElection,
+        Some(LeaderRecovery::Restore) if is_copied => RecoveryCause::TopicRestore,
+        Some(LeaderRecovery::Restore) => RecoveryCause::ClusterRestore,
     }
 }
 
@@ -60,8 +84,7 @@ pub async fn skip_recoveries(manager: Arc<ReplicaManager>, metadata: Arc<dyn Met
         changes.mark_unchanged();
         let mut recoveries = manager.recoveries();
         recoveries.retain(|it| !it.partition().log().config().tiering.is_tiered);
-        let image = metadata.image();
-        recoveries.retain(|it| !image.is_being_restored(&it.partition().id()));
+        recoveries.retain(|it| !it.cause().is_restore());
         recoveries.truncate(MAX_REMOTE_COMMITS / 2);
         if recoveries.is_empty() {
             changes.changed().await.expect("the manager has the sender");

@@ -1,4 +1,4 @@
-//! Rule 20: the leader of an unclean election makes its log continue the one in the store. Here the
+//! Rule continue-store: a leader makes its log continue the one in the store. Here the
 //! store is a copy of what the leader before has uploaded.
 
 use std::sync::Arc;
@@ -11,10 +11,12 @@ use chronik_base::record::{BatchBuilder, Compression};
 use super::{Cluster, node};
 use crate::log::{AppendError, LeaderEpochCache, OpenTransaction, TieringConfig};
 use crate::metadata::testing::InMemoryMetadata;
-use crate::metadata::{Command, ElectionKind, Image, MetadataPlane, RemoteChange};
+use crate::metadata::{Command, ElectionKind, Image, MetadataPlane, RemoteChange, RemoteLog};
 use crate::stream::replication::LeaderReplicas;
 use crate::stream::testing::{append, batch, read};
-use crate::stream::{Acks, LogRecovery, PartitionError, ReadRequest, skip_recoveries};
+use crate::stream::{
+    Acks, LogRecovery, PartitionError, ReadRequest, RecoveryCause, skip_recoveries,
+};
 
 /// The node that is elected.
 const HEIR: usize = 2;
@@ -47,7 +49,7 @@ impl Upload {
     }
 
     async fn recover(&self, mut recovery: LogRecovery) -> Result<(), PartitionError> {
-        if recovery.needs_restart()
+        if recovery.is_behind()
             && recovery.restart(&self.epochs, &self.open).await? < recovery.remote_log().end
         {
             for batches in self.batches.chunks(3) {
@@ -313,7 +315,7 @@ fn rule_20_batches_that_the_disk_refuses_are_never_taken_for_a_gap() {
         matches!(finished, Err(PartitionError::Append(AppendError::DiskFull))),
         "{finished:?}"
     );
-    assert!(cluster.recovery().needs_restart());
+    assert!(cluster.recovery().is_behind());
 }
 
 #[test]
@@ -353,11 +355,85 @@ fn rule_20_a_recovery_that_is_interrupted_by_a_crash_is_repeated() {
             cluster.restart(HEIR, false);
             assert_eq!(cluster.leader(), None);
             let end = cluster.replica(HEIR).expect("it runs").offsets().log_end;
-            assert_eq!(cluster.recovery().needs_restart(), end < Offset::new(10));
+            assert_eq!(cluster.recovery().is_behind(), end < Offset::new(10));
         }
         cluster.recover(&upload);
         let start = cluster.starts(HEIR).1;
         assert_eq!(cluster.heirs_records(), cluster.committed_from(start));
+    }
+}
+
+#[test]
+fn rule_20_an_eligible_leader_that_lacks_uploaded_records_recovers_without_a_mark() {
+    for is_tiered in [false, true] {
+        let tiering = TieringConfig {
+            is_tiered,
+            ..TieringConfig::default()
+        };
+        let mut cluster = Cluster::with_store(2, tiering);
+        cluster.commit_records(10);
+        let upload = Upload::of(&mut cluster, 0);
+        for member in [0, 1] {
+            cluster.crash(member, None);
+            cluster.fence(member);
+        }
+        cluster.crash(HEIR, None);
+        cluster.members[HEIR].lose_logs();
+        cluster.restart(HEIR, false);
+        assert_eq!(cluster.leader(), None);
+        let recovery = cluster.recovery();
+        assert_eq!(recovery.cause(), RecoveryCause::LostEnd);
+
+        let (replica, epoch) = (Arc::clone(recovery.partition()), recovery.epoch());
+        cluster
+            .on_heir(upload.recover(recovery))
+            .expect("recovered");
+        let partitions = cluster.members[HEIR].partitions().expect("it runs");
+        partitions.register_again(&[Arc::clone(&replica)]);
+        assert_eq!(
+            cluster.leader(),
+            None,
+            "the recovery has not said that it is done"
+        );
+        cluster.on_heir(partitions.end_recovery(replica, epoch));
+        assert_eq!(cluster.leader(), Some(HEIR));
+        cluster.restart(0, false);
+        cluster.restart(1, false);
+        cluster.commit_records(3);
+        cluster.check_converged();
+    }
+}
+
+#[test]
+fn rule_20_no_replica_removes_records_at_offsets_where_the_store_has_others() {
+    for remote_end in [10, 20] {
+        let mut cluster = Cluster::tiered(2, true);
+        cluster.commit_records(2);
+        cluster.upload(0);
+        cluster.crash(0, None);
+        cluster.restart(0, false);
+        cluster.commit_records(12);
+        // As if the first leader had uploaded more, and a later one had ignored that.
+        let before = cluster.remote_log();
+        let mut manifest = before.manifest.expect("it was uploaded");
+        manifest.object.sequence += 1;
+        let log = RemoteLog {
+            end: Offset::new(remote_end),
+            manifest: Some(manifest),
+            ..before
+        };
+        let previous = before.manifest_object();
+        cluster.commit_remote(0, RemoteChange::Upload { previous, log });
+        cluster.crash(HEIR, None);
+        cluster.restart(HEIR, true);
+        cluster.crash(0, None);
+        cluster.restart(0, false);
+        cluster.settle();
+        for member in 0..3 {
+            cluster.members[member].apply_retention();
+            assert_eq!(cluster.starts(member), (0, 0), "node {member}");
+        }
+        cluster.check_converged();
     }
 }
 

@@ -4,6 +4,7 @@ mod accidents;
 mod backups;
 mod console;
 mod drills;
+mod lost_ends;
 mod object_lock;
 mod previous_release;
 mod replicas;

@@ -1,17 +1,17 @@
 //! Which replica leads when logs may lack records.
 
-use chronik_base::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
+use chronik_base::ids::{NodeId, Offset};
 use chronik_base::io::disk::sim::Damage as DiskDamage;
 use chronik_base::record::TransactionResult;
 
 use super::cluster::{Cluster, FOLDER, Stop};
 use super::{marker, numbered, plain, with_30_records};
-use crate::log::{EndState, LeaderEpochCache, LogSummary};
-use crate::metadata::testing::ids;
-use crate::metadata::{ClusterVersion, Command, Damage, DamagedReplica};
-use crate::stream::ReplicaSummary;
-use crate::stream::repair::leader_check::longer_replica;
-use crate::stream::testing::registration;
+use crate::log::EndState;
+use crate::metadata::testing::{claim_commands, ids};
+use crate::metadata::{
+    ClusterVersion, Command, Damage, ManifestLocation, ObjectId, RemoteChange, RemoteCommit,
+    RemoteLog, Timeline,
+};
 
 /// Node 0 leads, and has lost records 20 to 29 without a trace.
 async fn after_a_silent_loss() -> Cluster {
@@ -113,68 +113,41 @@ async fn before_version_5_a_damaged_leader_does_not_wait_for_replicas_that_canno
     cluster.until("leader", |it| it.serving().is_some()).await;
 }
 
-/// A log without holes, whose records are of these epochs from these offsets on.
-fn summary(epochs: &[(i32, i64)], offsets: std::ops::Range<i64>) -> ReplicaSummary {
-    let mut history = LeaderEpochCache::default();
-    for (epoch, start) in epochs {
-        history.assign(LeaderEpoch::new(*epoch), Offset::new(*start));
+#[tokio::test(start_paused = true)]
+async fn rule_20_a_replica_with_more_than_the_store_leads_although_nothing_else_shows_a_loss() {
+    let mut cluster = Cluster::start(3, plain()).await;
+    cluster.append(&numbered(0..20));
+    cluster.append_to(&[1, 2], &numbered(20..30));
+    for command in claim_commands() {
+        cluster.command(command);
     }
-    let log = LogSummary {
-        epochs: history,
-        log_start: Offset::new(offsets.start),
-        offsets: Offset::new(offsets.start)..Offset::new(offsets.end),
-        high_watermark: Offset::new(offsets.start),
-        cleaned_end: Offset::FIRST,
-        purged_end: Offset::FIRST,
-        compactions: 0,
-        holes: Vec::new(),
+    let leader_epoch = cluster.registration().leader_epoch;
+    let object = ObjectId {
+        timeline: Timeline::FIRST,
+        leader_epoch,
+        sequence: 0,
+        slot: None,
     };
-    ReplicaSummary {
-        broker_epoch: BrokerEpoch::new(1),
-        leader_epoch: LeaderEpoch::new(7),
-        log,
-    }
-}
-
-#[test]
-fn rule_23_records_that_a_later_epoch_has_replaced_do_not_come_back_with_an_old_copy() {
-    let (newer, older) = (summary(&[(0, 0), (1, 6)], 0..10), summary(&[(0, 0)], 0..10));
-    let registration = registration(7, &[0, 1], &[0, 1]);
-    let hands_over = |own: &ReplicaSummary, other| {
-        longer_replica(&own.log, false, &registration, &[(NodeId::new(1), other)]).is_some()
+    let log = RemoteLog {
+        end: Offset::new(25),
+        last_epoch: Some(leader_epoch),
+        manifest: Some(ManifestLocation {
+            object,
+            position: 0,
+            len: 1,
+        }),
+        ..RemoteLog::EMPTY
     };
-    assert!(!hands_over(&newer, &older));
-    assert!(hands_over(&older, &newer));
-}
-
-#[test]
-fn rule_23_a_mere_crash_does_not_bring_deleted_records_back() {
-    let (own, stale) = (summary(&[], 100..100), summary(&[(1, 0)], 0..150));
-    let registration = registration(7, &[0, 1], &[0]);
-    let others = [(NodeId::new(1), &stale)];
-    assert_eq!(
-        longer_replica(&own.log, false, &registration, &others),
-        None
-    );
-}
-
-#[test]
-fn rule_23_a_replica_that_may_lack_its_end_does_not_replace_one_that_has_merely_crashed() {
-    let (own, longer) = (summary(&[(1, 0)], 0..100), summary(&[(1, 0)], 0..101));
-    let mut registration = registration(7, &[0, 1, 2], &[0, 2]);
-    let others = [(NodeId::new(1), &longer)];
-    assert!(longer_replica(&own.log, false, &registration, &others).is_some());
-    registration.damaged.push(DamagedReplica {
-        node: NodeId::new(1),
-        damage: Damage {
-            may_lack_end: true,
-            ..Damage::default()
+    cluster.command(Command::CommitRemoteLogs(vec![RemoteCommit {
+        partition: cluster.id,
+        leader_epoch,
+        change: RemoteChange::Upload {
+            previous: None,
+            log,
         },
-        is_loss_accepted: false,
-    });
-    assert_eq!(
-        longer_replica(&own.log, false, &registration, &others),
-        None
-    );
-    assert!(longer_replica(&own.log, true, &registration, &others).is_some());
+    }]));
+    cluster.stop(0, Stop::Clean);
+    cluster.restart(0);
+    cluster.until("leader", |it| it.serving().is_some()).await;
+    assert_eq!(cluster.serving(), Some(1));
 }
