@@ -42,6 +42,8 @@ pub(super) enum StoreFault {
     RecreateTopic,
     /// A follower falls behind, and then is the only replica that runs (rule 8).
     UncleanElection,
+    /// A node returns from an old copy of its data directory, or without its journal (rule 8).
+    LoseEnds,
     /// The tiered topic stops its uploads, or drops its remote log, or is tiered again (rule 16).
     SwitchTiering,
     /// An object is deleted or damaged for good (rules 25 and 26).
@@ -136,6 +138,7 @@ impl Workload {
                 return Some(());
             }
             StoreFault::UncleanElection => return self.cause_unclean_election().await,
+            StoreFault::LoseEnds => return self.lose_ends().await,
             StoreFault::SwitchTiering => return self.switch_tiering().await,
             StoreFault::LoseObject => return self.lose_object(),
             StoreFault::RequestBackup => return self.request_backup().await.then_some(()),
@@ -235,7 +238,7 @@ impl Workload {
     }
 
     /// Waits for a while until a partition has another remote end.
-    async fn wait_for_upload(&self, id: TopicPartition) {
+    pub(super) async fn wait_for_upload(&self, id: TopicPartition) {
         let remote_end = || (self.history.lock().partitions.get(&id)).map(|it| it.remote_end);
         let (before, deadline) = (remote_end(), Instant::now() + Duration::from_secs(1));
         while remote_end() == before && Instant::now() < deadline {

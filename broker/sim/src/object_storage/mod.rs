@@ -7,6 +7,7 @@
 //! - `client`, `writers` and `reader`: the load, as Kafka's requests
 //! - `faults`: faults of the store, unclean elections, and deletions
 //! - `losses`: objects that the store loses, and their repair
+//! - `lost_ends`: a node that returns from an old copy, or without its journal
 //! - `reference_log`: the checker's copy of a partition
 //! - `history`: the rules for replicas and for the metadata
 //! - `backups`: what each backup must contain
@@ -24,6 +25,7 @@ mod expiry;
 mod faults;
 mod history;
 mod losses;
+mod lost_ends;
 mod plan;
 mod reader;
 mod reference_log;
@@ -32,8 +34,8 @@ mod tests;
 mod writers;
 
 use std::convert::Infallible;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use chronik_base::ids::TopicPartition;
@@ -67,6 +69,8 @@ struct Workload {
     history: Mutex<History>,
     /// The operations of administrators that must not be left half done.
     administration: TaskTracker,
+    /// The one machine whose disk may be damaged, from the first damage on.
+    damaged_machine: OnceLock<i32>,
     /// The cluster whose backup this one restores.
     source: Option<Arc<Self>>,
     /// Whether another cluster restores a backup of this one.
@@ -102,6 +106,7 @@ impl Workload {
             nemesis: Arc::new(Nemesis::new(cluster.clone())),
             history: Mutex::default(),
             administration: TaskTracker::new(),
+            damaged_machine: OnceLock::new(),
             source,
             has_successor: AtomicBool::new(false),
         })

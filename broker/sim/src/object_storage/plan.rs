@@ -179,6 +179,21 @@ impl StorePlan {
         self.restore.is_damaged = self.restore.ending != Ending::RunsOn && rng.random_bool(0.5);
     }
 
+    /// Lets one node lose the ends of its logs. The topics that may lose records get one replica, and lose
+    /// them only in this way.
+    fn add_lost_ends(&mut self, rng: &mut SmallRng) {
+        self.unclean_topics = vec![TIERED_TOPIC, PLAIN_TOPIC, COMPACTED_TOPIC];
+        self.unclean_topics.retain(|_| rng.random_bool(0.7));
+        let excluded = [StoreFault::UncleanElection, StoreFault::SwitchTiering];
+        self.faults.retain(|fault| !excluded.contains(fault));
+        let count = 1 + self.faults.len() / 2;
+        self.faults.extend(vec![StoreFault::LoseEnds; count]);
+    }
+
+    pub(super) fn loses_ends(&self) -> bool {
+        self.faults.contains(&StoreFault::LoseEnds)
+    }
+
     /// Adds backups that must outlive the others, and nodes that would let them expire early.
     fn add_pins(&mut self) {
         self.faults.extend([StoreFault::RequestBackup; 3]);
@@ -334,6 +349,8 @@ impl Scenario {
         }
         if seed.is_multiple_of(4) {
             plan.add_losses(more);
+        } else if [5, 6].contains(&(seed % 9)) {
+            plan.add_lost_ends(more);
         }
         if seed % 7 == 2 {
             plan.add_pins();
@@ -383,7 +400,12 @@ impl Scenario {
             .extend(moves_clocks.then_some(Fault::ClockJump));
         let more = [Fault::Kill, Fault::Wipe, Fault::Reassign];
         scenario.faults.push(one_of(rng, more));
-        if rng.random_ratio(1, 4) {
+        if plan.loses_ends() {
+            // Each record must keep a copy on another node, or have none.
+            let excluded = [Fault::Wipe, Fault::Reassign, Fault::Drain, Fault::MinInsync];
+            scenario.faults.retain(|fault| !excluded.contains(fault));
+            scenario.faults.push(Fault::Kill);
+        } else if rng.random_ratio(1, 4) {
             scenario.add_data_dirs(seed);
         }
         scenario.store = Some(plan);
@@ -423,7 +445,9 @@ fn topics(plan: &StorePlan, rng: &mut SmallRng) -> Vec<TopicPlan> {
     let topic = |(name, cleanup, partitions): (&str, _, _)| TopicPlan {
         name: name.to_owned(),
         partitions,
-        replicas: if plan.has_unclean_elections(name) {
+        replicas: if plan.has_unclean_elections(name) && plan.loses_ends() {
+            1
+        } else if plan.has_unclean_elections(name) {
             one_of(rng, [1, 2, 2, 3])
         } else {
             one_of(rng, [2, 3, 3])

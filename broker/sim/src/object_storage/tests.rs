@@ -9,10 +9,10 @@ use crate::scenario::Scenario;
 use crate::tests::{assert_found_by_pinned_seeds, assert_pinned_seeds_do};
 
 /// A seed that finds each of `PlantedBug::OF_OBJECT_STORAGE`.
-const FINDING_SEEDS: [u64; 5] = [2, 2, 7, 17, 3];
+const FINDING_SEEDS: [u64; 6] = [2, 2, 7, 17, 3, 5];
 /// With these, the seeds above do every kind of work.
 const FURTHER_SEEDS: [u64; 2] = [46, 8];
-const KINDS_OF_WORK: [&str; 14] = [
+const KINDS_OF_WORK: [&str; 16] = [
     "packs written",
     "objects lost or damaged",
     "buckets that are verified",
@@ -20,6 +20,8 @@ const KINDS_OF_WORK: [&str; 14] = [
     "remote searches by time",
     "replicas that begin above the log start",
     "unclean leaders below the remote end",
+    "old copies of data directories",
+    "lost journals",
     "leaders deposed during an upload",
     "transactions aborted",
     "views compared",
