@@ -6,7 +6,6 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use chronik_base::ids::{NodeId, Offset};
@@ -15,31 +14,19 @@ use parking_lot::Mutex;
 use smallvec::SmallVec;
 
 use super::replication::{AppendSubscriber, LeaderOffsets, LedPartition, ReplicatedBatch};
+use super::signals::AppliedVersion;
 use crate::log::AppendObserver;
+use crate::metadata::Capability;
 
 /// A partition sends no further batch early while this much is sent and not flushed. A new subscriber
 /// gets all that at once, so it must fit into a follower's queue.
 const MAX_EARLY_BYTES: usize = 1 << 20;
 
-/// Whether the leaders of this node send records before their own flush. They may once the cluster
-/// version has the command that ends a sealed epoch. Until then they send what they have flushed.
-#[derive(Debug, Clone, Default)]
-pub(super) struct EarlySend(Arc<AtomicBool>);
-
-impl EarlySend {
-    pub(super) fn enable(&self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-
-    pub(super) fn is_enabled(&self) -> bool {
-        self.0.load(Ordering::Relaxed)
-    }
-}
-
 /// The followers that receive the new records of one leader epoch.
 pub(super) struct AppendSubscribers {
     led: LedPartition,
-    early_send: EarlySend,
+    /// Records are sent before their flush once it has the command that ends a sealed epoch.
+    version: AppliedVersion,
     stream: Mutex<RecordStream>,
 }
 
@@ -67,11 +54,11 @@ impl AppendSubscribers {
         led: LedPartition,
         flushed_end: Offset,
         log_end: Offset,
-        early_send: EarlySend,
+        version: AppliedVersion,
     ) -> Self {
         Self {
             led,
-            early_send,
+            version,
             stream: Mutex::new(RecordStream {
                 unflushed: VecDeque::new(),
                 published: 0,
@@ -147,7 +134,7 @@ impl AppendSubscribers {
         stream.published_bytes -= total_bytes(stream.unflushed.range(..count));
         stream.unflushed.drain(..count);
         stream.published -= count;
-        if self.early_send.is_enabled() {
+        if self.version.supports(Capability::EarlySend) {
             stream.publish_early(self.led);
         }
         stream.flushed_end = stream.flushed_end.max(end);
@@ -203,7 +190,7 @@ impl AppendObserver for AppendSubscribers {
     fn appended(&self, base: Offset, batches: Bytes) {
         let mut stream = self.stream.lock();
         stream.unflushed.extend(split_batches(base, batches));
-        if self.early_send.is_enabled() {
+        if self.version.supports(Capability::EarlySend) {
             stream.publish_early(self.led);
         }
     }
@@ -267,13 +254,13 @@ mod tests {
             partition,
             epoch: LeaderEpoch::new(1),
         };
-        AppendSubscribers::new(led, at(flushed_end), at(log_end), EarlySend::default())
+        AppendSubscribers::new(led, at(flushed_end), at(log_end), AppliedVersion::default())
     }
 
     /// The subscribers of an empty log, which get records before the leader's flush.
     fn early_subscribers() -> (AppendSubscribers, Arc<SentRecords>) {
         let subscribers = subscribers(0, 0);
-        subscribers.early_send.enable();
+        subscribers.version.set(Capability::EarlySend.since());
         (subscribers, Arc::default())
     }
 
@@ -363,7 +350,7 @@ mod tests {
         let (subscribers, sent) = (subscribers(0, 0), Arc::new(SentRecords::default()));
         subscribers.subscribe(FOLLOWER, sent.clone());
         append(&subscribers, 0, 2);
-        subscribers.early_send.enable();
+        subscribers.version.set(Capability::EarlySend.since());
         append(&subscribers, 2, 1);
         subscribers.flushed(at(2));
         assert_eq!(sent.take(), [(0, 2), (2, 3)]);

@@ -2,13 +2,30 @@
 //! before, or an ISR needs a check.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use chronik_base::ids::TopicPartition;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
-use super::append_subscribers::EarlySend;
+use crate::metadata::{Capability, ClusterVersion};
+
+/// The cluster version of the image that this node applies, for code that has no image.
+#[derive(Debug, Clone, Default)]
+pub(super) struct AppliedVersion(Arc<AtomicU32>);
+
+impl AppliedVersion {
+    pub(super) fn set(&self, version: ClusterVersion) {
+        self.0.store(version.get(), Ordering::Release);
+    }
+
+    /// False before the first image.
+    pub(super) fn supports(&self, capability: Capability) -> bool {
+        let version = ClusterVersion::new(self.0.load(Ordering::Acquire));
+        version.is_some_and(|it| it.supports(capability))
+    }
+}
 
 /// Partitions signal here, also in a commit round. The WAL senders and the ISR maintenance wait
 /// here.
@@ -17,10 +34,9 @@ pub(super) struct ReplicaSignals {
     led_partitions_version: watch::Sender<u64>,
     isr_checks: Mutex<BTreeSet<TopicPartition>>,
     isr_check_requested: Notify,
-    /// This and the next two go in the other direction: from the node to all partitions.
-    pub(super) early_send: EarlySend,
+    /// This and the next go in the other direction: from the node to all partitions.
+    pub(super) version: AppliedVersion,
     has_repairs: AtomicBool,
-    reports_damage: AtomicBool,
 }
 
 impl Default for ReplicaSignals {
@@ -29,9 +45,8 @@ impl Default for ReplicaSignals {
             led_partitions_version: watch::Sender::new(0),
             isr_checks: Mutex::default(),
             isr_check_requested: Notify::new(),
-            early_send: EarlySend::default(),
+            version: AppliedVersion::default(),
             has_repairs: AtomicBool::default(),
-            reports_damage: AtomicBool::default(),
         }
     }
 }
@@ -48,23 +63,14 @@ impl ReplicaSignals {
         self.led_partitions_version.subscribe()
     }
 
-    /// Whether a task checks new leaders and repairs damage.
-    pub(super) fn has_repairs(&self) -> bool {
-        self.has_repairs.load(Ordering::Acquire)
-    }
-
+    /// A task checks new leaders and repairs damage.
     pub(super) fn enable_repairs(&self) {
         self.has_repairs.store(true, Ordering::Release);
     }
 
     /// Whether that task runs, and the cluster version has its commands.
     pub(super) fn reports_damage(&self) -> bool {
-        self.reports_damage.load(Ordering::Acquire)
-    }
-
-    pub(super) fn enable_damage_reports(&self) {
-        self.reports_damage
-            .store(self.has_repairs(), Ordering::Release);
+        self.has_repairs.load(Ordering::Acquire) && self.version.supports(Capability::DamageReports)
     }
 
     /// Asks for a check whether the partition's ISR has to change.

@@ -9,6 +9,7 @@ use chronik_base::io::rate_limited_log::RateLimitedLog;
 use super::Partition;
 use super::state::LeaderRole;
 use crate::log::StartReason;
+use crate::metadata::Capability;
 use crate::stream::isr_planner::ProposedIsr;
 use crate::stream::replication::SessionId;
 
@@ -35,7 +36,8 @@ impl Partition {
         let members = isr.replicas().filter(|node| isr.is_member(*node));
         // Below the minimum it would stay eligible, and keep its log. Only a leader that sends
         // early can end its epoch.
-        let is_refilled = members.count() > isr.minimum() && self.signals.early_send.is_enabled();
+        let is_refilled =
+            members.count() > isr.minimum() && self.signals.version.supports(Capability::EarlySend);
         if let Some(line) = SHORT_FOLLOWERS.line() {
             tracing::warn!(
                 topic = %self.topic, partition = %self.index(), %follower, %log_start, is_refilled, left_out = line.left_out(),

@@ -234,7 +234,7 @@ impl Partition {
             led,
             offsets.flushed_end,
             offsets.log_end,
-            self.signals.early_send.clone(),
+            self.signals.version.clone(),
         ));
         self.log
             .set_append_observer(Some(Arc::clone(&subscribers) as _));

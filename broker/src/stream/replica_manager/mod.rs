@@ -30,7 +30,7 @@ pub use self::remote::skip_recoveries;
 use super::signals::ReplicaSignals;
 use super::{LeadershipListener, Partition, TopicSettings};
 use crate::log::{LogDirs, LogError};
-use crate::metadata::{Capability, Image};
+use crate::metadata::Image;
 
 /// All replicas of this node.
 pub struct ReplicaManager {
@@ -158,9 +158,7 @@ impl ReplicaManager {
         // Before the replicas get their registrations: by an older image, a leader would remove
         // members from its new ISR that were fenced then.
         let before = self.image.swap(Some(Arc::clone(image)));
-        if image.supports(Capability::DamageReports) {
-            self.signals.enable_damage_reports();
-        }
+        self.signals.version.set(image.cluster_version());
         self.logs.raise_format(image.cluster_version().get())?;
         let mut changes = ImageChanges::new(self, image);
         match &before {
@@ -168,9 +166,6 @@ impl ReplicaManager {
             Some(before) => changes.apply_since(before)?,
         }
         self.logs.set_has_topic_settings();
-        if image.supports(Capability::EarlySend) {
-            self.signals.early_send.enable();
-        }
         self.publish(changes, &listeners);
         self.applied_index.send_replace(image.index());
         self.logs.remove_leftovers()
