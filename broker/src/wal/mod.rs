@@ -259,7 +259,7 @@ fn end_process(error: &WalError) {
 impl GroupCommitWal {
     /// Opens the journal in `dir`, replays its appends to their files, and starts the threads. On
     /// return, every append that was ever reported as flushed is in its file and synced, unless
-    /// [`Self::may_have_lost_appends`].
+    /// [`Self::may_lack_end`].
     ///
     /// If a write or sync fails later, the process ends: after such an error, the page cache may
     /// differ from the disk.
@@ -332,15 +332,15 @@ impl GroupCommitWal {
     ///
     /// A crash never makes it true. Damage that looks like a crash doesn't either: that to the last
     /// four rounds, or an older copy of the newest journal file.
-    pub fn may_have_lost_appends(&self) -> bool {
-        self.context.progress.may_have_lost_appends()
+    pub fn may_lack_end(&self) -> bool {
+        self.context.progress.may_lack_end()
     }
 
-    /// Resets [`Self::may_have_lost_appends`], once the caller has made the loss durable in its own
+    /// Resets [`Self::may_lack_end`], once the caller has made the loss durable in its own
     /// way. Blocks.
     pub fn forget_lost_appends(&self) -> Result<(), WalError> {
         let progress = &self.context.progress;
-        progress.update(|it| it.may_have_lost_appends = false)
+        progress.update(|it| it.may_lack_end = false)
     }
 
     /// Registers a file. If it does not exist, the first append creates it, and its directory entry

@@ -172,7 +172,7 @@ impl LogManager {
                 .map_err(LogError::io("syncing the file system of", &root))?;
         }
         // An append that the journal has lost may be followed by others that it has restored.
-        let has_journal_loss = context.wal.may_have_lost_appends();
+        let has_journal_loss = context.wal.may_lack_end();
         let mode = RecoveryMode {
             checkpoint_status,
             is_synced,

@@ -35,7 +35,7 @@ pub(crate) struct Progress {
     pub(crate) begun: u64,
     /// The length of that generation's file.
     pub(crate) file_bytes: u64,
-    pub(crate) may_have_lost_appends: bool,
+    pub(crate) may_lack_end: bool,
 }
 
 impl Progress {
@@ -49,13 +49,13 @@ impl Progress {
             spent: take_u64(&mut fields)?,
             begun: take_u64(&mut fields)?,
             file_bytes: take_u64(&mut fields)?,
-            may_have_lost_appends: take_u64(&mut fields)? != 0,
+            may_lack_end: take_u64(&mut fields)? != 0,
         })
     }
 
     /// A whole block, which can also be written over one that is unreadable.
     fn encode(self) -> Vec<u8> {
-        let lost = u64::from(self.may_have_lost_appends);
+        let lost = u64::from(self.may_lack_end);
         let fields = [self.spent, self.begun, self.file_bytes, lost].map(u64::to_le_bytes);
         let fields = fields.as_flattened();
         let mut block = [&checksum(fields).to_le_bytes(), fields].concat();
@@ -72,7 +72,7 @@ pub(crate) struct ProgressFile {
     /// Locked while the file is written.
     progress: Mutex<Progress>,
     /// A copy of that field, for readers that must not wait for the disk.
-    may_have_lost_appends: AtomicBool,
+    may_lack_end: AtomicBool,
 }
 
 impl ProgressFile {
@@ -91,14 +91,14 @@ impl ProgressFile {
             handle: unless_full(created, &path).context("create", &path)?,
             path,
             progress: Mutex::new(progress),
-            may_have_lost_appends: AtomicBool::new(progress.may_have_lost_appends),
+            may_lack_end: AtomicBool::new(progress.may_lack_end),
         };
         file.store(progress)?;
         Ok(file)
     }
 
-    pub(crate) fn may_have_lost_appends(&self) -> bool {
-        self.may_have_lost_appends.load(Ordering::Relaxed)
+    pub(crate) fn may_lack_end(&self) -> bool {
+        self.may_lack_end.load(Ordering::Relaxed)
     }
 
     /// Makes a change durable. Writes nothing if nothing changes.
@@ -109,8 +109,8 @@ impl ProgressFile {
         if changed != *progress {
             self.store(changed)?;
             *progress = changed;
-            self.may_have_lost_appends
-                .store(changed.may_have_lost_appends, Ordering::Relaxed);
+            self.may_lack_end
+                .store(changed.may_lack_end, Ordering::Relaxed);
         }
         Ok(())
     }

@@ -55,7 +55,7 @@ pub fn check_journal(
     was_clean_shutdown: bool,
 ) -> Result<Vec<JournalFinding>, WalError> {
     let mut scan = JournalScan::read(disk, dir, was_clean_shutdown)?;
-    if scan.progress.may_have_lost_appends {
+    if scan.progress.may_lack_end {
         let what = format!(
             "{} was damaged before an earlier start; acknowledged appends may be lost",
             dir.display()
@@ -105,7 +105,7 @@ pub(super) fn recover(
     let next_generation = scan.next_generation();
     let progress = Progress {
         spent: next_generation,
-        may_have_lost_appends: scan.has_loss || scan.progress.may_have_lost_appends,
+        may_lack_end: scan.has_loss || scan.progress.may_lack_end,
         ..scan.progress
     };
     let progress = ProgressFile::create(disk, dir, progress)?;

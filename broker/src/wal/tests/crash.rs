@@ -399,7 +399,7 @@ fn reopen(disk: &mut SimDisk, options: &WalOptions, random: &mut SmallRng) -> Op
             options.clone(),
         ) {
             Ok((wal, stepper)) if !disk.has_crashed() => {
-                assert!(!wal.may_have_lost_appends(), "a crash is no damage");
+                assert!(!wal.may_lack_end(), "a crash is no damage");
                 return Opened {
                     wal,
                     stepper,

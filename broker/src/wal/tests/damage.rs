@@ -73,7 +73,7 @@ fn after_clean_shutdown() -> WalOptions {
 fn recovered(disk: &SimDisk, options: WalOptions) -> (Vec<u8>, bool) {
     let f = Fixture::open(disk, options);
     let bytes = contents(disk, Path::new(FILE)).unwrap_or_default();
-    (bytes, f.wal.may_have_lost_appends())
+    (bytes, f.wal.may_lack_end())
 }
 
 fn kept_files(disk: &SimDisk) -> usize {
@@ -238,12 +238,12 @@ fn a_loss_is_remembered_through_crashes_until_it_is_forgotten() {
         let opened = GroupCommitWal::open_stepped(Arc::new(disk.clone()), DIR.into(), options());
         assert!(opened.is_ok() || disk.has_crashed());
         let mut f = Fixture::open(&disk.crash(point), options());
-        assert!(f.wal.may_have_lost_appends(), "fault point {point}");
+        assert!(f.wal.may_lack_end(), "fault point {point}");
         f.stepper.shutdown().expect("closed");
         let f = Fixture::open(&f.disk.crash(point), after_clean_shutdown());
-        assert!(f.wal.may_have_lost_appends(), "fault point {point}");
+        assert!(f.wal.may_lack_end(), "fault point {point}");
         f.wal.forget_lost_appends().expect("stored");
-        assert!(!f.wal.may_have_lost_appends());
+        assert!(!f.wal.may_lack_end());
         assert!(!recovered(&f.disk.crash(point), options()).1);
     }
 }

@@ -600,7 +600,7 @@ fn a_missing_round_of_the_live_journal_is_reported_not_skipped() {
         .write_all_at(&[std::io::IoSlice::new(&[0xff; 8])], 5 * 4096)
         .expect("spoilt");
     let f = Fixture::open(&disk.kill(), options());
-    assert!(f.wal.may_have_lost_appends());
+    assert!(f.wal.may_lack_end());
 }
 
 #[test]
