@@ -16,7 +16,7 @@ pub enum EndState {
     /// There is no sign of a loss, but no proof either, as after a crash.
     Unverified,
     /// The journal was damaged, or the data directory is an old copy.
-    Unknown,
+    MayLackEnd,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

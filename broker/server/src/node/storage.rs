@@ -262,7 +262,7 @@ impl Storage {
                     data_dir = %dir.path().display(),
                     "the data directory is an old copy: the node has run since it was made. Its replicas don't lead before they are compared with the others"
                 );
-                blocking(move || logs.distrust_ends())
+                blocking(move || logs.set_may_lack_end())
                     .await
                     .map_err(failed)?;
             }

@@ -209,10 +209,10 @@ impl LogDirs {
         replicas
     }
 
-    /// [`LogManager::distrust_ends`] in each directory. Blocks.
-    pub fn distrust_ends(&self) -> Result<(), LogError> {
+    /// [`LogManager::set_may_lack_end`] in each directory. Blocks.
+    pub fn set_may_lack_end(&self) -> Result<(), LogError> {
         let mut managers = self.dirs.iter().filter_map(|dir| dir.logs());
-        managers.try_for_each(|logs| logs.distrust_ends())
+        managers.try_for_each(|logs| logs.set_may_lack_end())
     }
 
     /// Opens the replicas whose directory is gone although they had records, as logs with holes.

@@ -20,7 +20,7 @@ const UNVERIFIED_FILE: &str = "unverified-logs";
 const UNVERIFIED: &[u8] = b"not compared with other replicas since a crash\n";
 const UNKNOWN: &[u8] = b"acknowledged records may be missing\n";
 
-/// What an earlier run has left of [`LogManager::distrust_ends`].
+/// What an earlier run has left of [`LogManager::set_may_lack_end`].
 pub(super) fn stored_end_state(
     context: &LogContext,
     root: &std::path::Path,
@@ -36,7 +36,7 @@ pub(super) fn stored_end_state(
     Ok(if is_unverified {
         EndState::Unverified
     } else {
-        EndState::Unknown
+        EndState::MayLackEnd
     })
 }
 
@@ -51,16 +51,16 @@ pub(in crate::log) fn store_unknown_ends(context: &LogContext) -> Result<(), Log
 impl LogManager {
     /// Records, durably, that any log may lack acknowledged records at its end. That includes the logs
     /// that are created before [`Self::finish_start`]. Blocks.
-    pub fn distrust_ends(&self) -> Result<(), LogError> {
-        *self.context.end_state.lock() = EndState::Unknown;
+    pub fn set_may_lack_end(&self) -> Result<(), LogError> {
+        *self.context.end_state.lock() = EndState::MayLackEnd;
         for log in self.logs() {
-            log.set_end_state(EndState::Unknown);
+            log.set_end_state(EndState::MayLackEnd);
         }
         self.store_end_state(true)
     }
 
     /// Keeps the file up to date. Without a clean shutdown, the next start needs it only for
-    /// [`EndState::Unknown`].
+    /// [`EndState::MayLackEnd`].
     pub(super) fn store_end_state(&self, is_closing: bool) -> Result<(), LogError> {
         let mut stored = self.stored_end_state.lock();
         if *stored == EndState::Verified && !is_closing {
@@ -78,7 +78,7 @@ impl LogManager {
         match state {
             EndState::Verified => remove_if_there(disk, &path),
             EndState::Unverified => files::replace_file(disk, &path, UNVERIFIED),
-            EndState::Unknown => files::replace_file(disk, &path, UNKNOWN),
+            EndState::MayLackEnd => files::replace_file(disk, &path, UNKNOWN),
         }
         .map_err(LogError::io("writing", &path))?;
         *stored = state;
@@ -139,7 +139,7 @@ impl LogManager {
         let end_state = if self.was_shut_down_cleanly {
             EndState::Unverified
         } else {
-            EndState::Unknown
+            EndState::MayLackEnd
         };
         log.set_end_state(log.end_state().max(end_state));
         self.logs.write().insert(Arc::clone(&log));

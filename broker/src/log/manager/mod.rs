@@ -209,7 +209,7 @@ impl LogManager {
             was_shut_down_cleanly: checkpoint_status == CheckpointStatus::CleanShutdown,
         });
         if has_journal_loss {
-            manager.distrust_ends()?;
+            manager.set_may_lack_end()?;
             manager.context.wal.forget_lost_appends()?;
         }
         manager.checkpoint_after_recovery(checkpoint_status)?;

@@ -75,7 +75,7 @@ impl Log {
 
     pub fn set_end_state(&self, state: EndState) {
         let before = std::mem::replace(&mut *self.end_state.lock(), state);
-        if before.max(state) == EndState::Unknown {
+        if before.max(state) == EndState::MayLackEnd {
             self.request_attention();
         }
     }

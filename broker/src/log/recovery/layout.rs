@@ -177,7 +177,7 @@ impl Recovery<'_> {
     pub(super) fn reason_for_cut(&self) -> SetAsideReason {
         let is_end_known = self.mode.checkpoint_status == CheckpointStatus::CleanShutdown
             && !self.contradicts_checkpoint;
-        if self.found.end_state == EndState::Unknown {
+        if self.found.end_state == EndState::MayLackEnd {
             SetAsideReason::Unexplained
         } else if is_end_known {
             SetAsideReason::Leftover
@@ -210,9 +210,9 @@ impl Recovery<'_> {
         from: u64,
         reason: SetAsideReason,
     ) -> Result<(), LogError> {
-        if reason == SetAsideReason::Unexplained && self.found.end_state != EndState::Unknown {
+        if reason == SetAsideReason::Unexplained && self.found.end_state != EndState::MayLackEnd {
             store_unknown_ends(self.context)?;
-            self.found.end_state = EndState::Unknown;
+            self.found.end_state = EndState::MayLackEnd;
         }
         let mut all = self.context.set_aside_by_recovery.lock();
         all.push(SetAside { path, from, reason });

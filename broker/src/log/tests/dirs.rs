@@ -521,7 +521,7 @@ fn records_that_were_written_to_a_deleted_directory_are_kept() {
     let lost = offset(0)..offset(5);
     assert_eq!(log.offsets().log_end, offset(10));
     assert_eq!(log.damage().ranges, std::slice::from_ref(&lost));
-    assert_eq!(log.end_state(), crate::log::EndState::Unknown);
+    assert_eq!(log.end_state(), crate::log::EndState::MayLackEnd);
 }
 
 #[test]

@@ -229,7 +229,7 @@ fn what_nothing_explains_is_reported_and_never_deleted() {
     assert_eq!(damaged.count(), segments - 1);
 
     let node = Node::start(disk);
-    assert_eq!(node.log(config()).end_state(), EndState::Unknown);
+    assert_eq!(node.log(config()).end_state(), EndState::MayLackEnd);
     for number in 0..1001 {
         let newer = PathBuf::from(format!("data/damaged/logs/9999999999999.{number}"));
         crate::log::files::replace_file(&node.disk, &newer, b"x").expect("written");

@@ -800,7 +800,7 @@ fn an_unreadable_end_costs_only_its_batches_and_is_remembered() {
     for seed in 0..2 {
         let log = node.log(LogConfig::default());
         let found = (log.offsets().log_end, log.end_state());
-        assert_eq!(found, (offset(4), EndState::Unknown));
+        assert_eq!(found, (offset(4), EndState::MayLackEnd));
         assert_eq!(read_value(&log, 3).expect("intact"), value);
         let kept = node.disk.files(Path::new("data/damaged"));
         assert!(matches!(kept[..], [(_, 4096..)]), "{kept:?}");

@@ -46,7 +46,7 @@ impl IntegrityState {
 impl Partition {
     /// Whether there is a sign that the log lacks acknowledged records at its end.
     pub(in crate::stream) fn may_lack_end(&self) -> bool {
-        self.log.end_state() == EndState::Unknown
+        self.log.end_state() == EndState::MayLackEnd
     }
 
     /// Takes a registration. `is_new_leader` says whether it elects this node in an epoch in which it
@@ -95,7 +95,7 @@ impl Partition {
                 "the elected replica has lost records, which it gets from another replica or from the object store before it leads"
             );
             // Those after the remote end may be lost as well.
-            self.log.set_end_state(EndState::Unknown);
+            self.log.set_end_state(EndState::MayLackEnd);
             (integrity.behind_epoch, integrity.is_end_verified) = (epoch, false);
         }
         // Before cluster version 5 the other nodes may be unable to answer.
@@ -180,7 +180,7 @@ impl Partition {
             self.log.suspect_offsets(hole);
         }
         if reported.damage.may_lack_end {
-            self.log.set_end_state(EndState::Unknown);
+            self.log.set_end_state(EndState::MayLackEnd);
         }
     }
 

@@ -1114,7 +1114,7 @@ fn an_eligible_follower_on_an_old_copy_keeps_no_uncommitted_records_of_a_deposed
     node.wal.sync_all().expect("synced");
     leader.log().advance_high_watermark(Offset::new(4));
     follower.log().advance_high_watermark(Offset::new(1));
-    follower.log().set_end_state(EndState::Unknown);
+    follower.log().set_end_state(EndState::MayLackEnd);
     lead(&leader, &registration(7, &[0, 1], &[0, 1]));
     let resumed = resume_with(&leader, &follower);
     assert_eq!(follower.log().offsets().log_end.get(), 1, "{resumed:?}");

@@ -44,7 +44,7 @@ impl<'a> ImageChanges<'a> {
             // A directory that has lost its `partition.json` is identified by a guess.
             let names = logs.get(&id).zip(self.image.topic_by_id(id.topic));
             if names.is_some_and(|(log, topic)| *log.topic() != topic.name) {
-                logs.distrust_ends()?;
+                logs.set_may_lack_end()?;
                 logs.set_aside(&id, "it is in the directory of another topic")?;
                 continue;
             }

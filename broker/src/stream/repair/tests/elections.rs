@@ -67,7 +67,7 @@ async fn rule_23_the_last_eligible_replica_waits_for_all_others_if_it_may_lack_r
             cluster.command(Command::FenceNode { node, epoch });
             cluster.stop(at, Stop::Clean);
         }
-        cluster.logs(0).distrust_ends().expect("stored");
+        cluster.logs(0).set_may_lack_end().expect("stored");
         cluster.stop(0, Stop::Crash);
         cluster.restart(0);
         cluster.restart(1);

@@ -249,7 +249,7 @@ async fn a_log_in_the_directory_of_another_topic_is_set_aside() {
     cluster.restart(1);
     let log = cluster.log(1);
     assert_eq!((&**log.topic(), log.offsets().log_end.get()), ("t", 0));
-    assert_eq!(log.end_state(), crate::log::EndState::Unknown);
+    assert_eq!(log.end_state(), crate::log::EndState::MayLackEnd);
 }
 
 #[tokio::test(start_paused = true)]
