@@ -70,7 +70,7 @@ fn return_from_old_copies(replicas: &[usize]) {
     for topic in TOPICS {
         assert_eq!(
             numbers(&cluster[0], topic),
-            Vec::from_iter(0..400),
+            (0..400).collect::<Vec<_>>(),
             "{topic}"
         );
     }
@@ -121,7 +121,11 @@ fn a_single_node_that_has_lost_its_journal_continues_its_backup() {
     node.start();
     for topic in TOPICS {
         node.produce(topic, &lines(200..250, 10));
-        assert_eq!(numbers(&node, topic), Vec::from_iter(0..250), "{topic}");
+        assert_eq!(
+            numbers(&node, topic),
+            (0..250).collect::<Vec<_>>(),
+            "{topic}"
+        );
     }
     back_up(&node);
 }
@@ -132,7 +136,7 @@ fn send(cluster: &Cluster, topic: &str, producer: i64, sequence: i32) -> i16 {
     const NOT_LEADER: i16 = 6;
     let batch = BatchBuilder::new(Compression::None)
         .idempotent(
-            ProducerId::new(1 << 40 | producer),
+            ProducerId::new((1 << 40) + producer),
             ProducerEpoch::FIRST,
             sequence,
         )
