@@ -8,7 +8,7 @@ use chronik_base::io::clock::Clock;
 use chronik_coordinator::CoordinatorContext;
 use chronik_coordinator::internal_topic::{self, InternalTopic};
 use chronik_core::metadata::topic_names::SCHEMAS_TOPIC;
-use chronik_core::metadata::{Image, Membership};
+use chronik_core::metadata::{Image, Membership, MetadataPlane};
 use chronik_core::stream::{LeadershipListener, Partition};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -53,6 +53,7 @@ pub struct Registry {
 /// Has a store while this node leads the topic.
 struct Leadership {
     clock: Arc<dyn Clock>,
+    metadata: Arc<dyn MetadataPlane>,
     store: Mutex<Option<Arc<Store>>>,
 }
 
@@ -74,6 +75,7 @@ impl LeadershipListener for Leadership {
                 partition,
                 epoch,
                 clock,
+                metadata: Arc::clone(&self.metadata),
             });
             self.replace(Some(Arc::new(Store::new(log))));
         }
@@ -98,6 +100,7 @@ impl Registry {
     ) -> Arc<Self> {
         let leadership = Arc::new(Leadership {
             clock: Arc::clone(&context.clock),
+            metadata: Arc::clone(&context.metadata),
             store: Mutex::default(),
         });
         context.partitions.listen(SCHEMAS_TOPIC, leadership.clone());

@@ -29,6 +29,18 @@ pub(crate) struct Entry {
     pub(crate) version: Version,
 }
 
+/// What the log and the metadata say about ids that the records may lack (rule 4).
+pub(crate) struct Evidence<'a> {
+    /// See [`crate::store::TopicFacts::history`].
+    pub(crate) history: &'a str,
+    /// Counts only if no record names a history.
+    pub(crate) may_lack_records: bool,
+    pub(crate) log_end: i64,
+    /// Whether the last offset of the log has no record, as after an accepted loss.
+    pub(crate) ends_with_gap: bool,
+    pub(crate) highest_reserved: i32,
+}
+
 /// The versions that have a value, in order.
 #[derive(Debug)]
 struct Index<K>(BTreeSet<(K, Place)>);
@@ -310,6 +322,17 @@ impl State {
         )
     }
 
+    /// The number of a subject's next version. It skips a lost version that a schema still refers to, because
+    /// that schema's id would get another meaning (rule 4).
+    pub(crate) fn next_version(&self, subject: &str) -> Option<i32> {
+        let last = self.versions(subject).next_back();
+        let first = last.map_or(0, |it| it.number).checked_add(1)?;
+        (first..=i32::MAX).find(|number| {
+            let mut referrers = self.referrers.places((subject.into(), *number), "");
+            referrers.next().is_none()
+        })
+    }
+
     /// What is set for a subject itself, or for the whole registry.
     pub(crate) fn own_config(&self, subject: Option<&str>) -> Option<Config> {
         self.configs.get(&subject.map(Arc::from)).copied()
@@ -346,22 +369,25 @@ impl State {
         self.is_imported(1) || self.is_imported(self.highest_id.max(1))
     }
 
-    /// The ids that may have been given out so far (rule 4). `may_lack_records` counts only if no record
-    /// names a history.
-    pub(crate) fn ids(&self, history: &str, may_lack_records: bool) -> Ids {
+    /// The ids that may have been given out so far (rule 4).
+    pub(crate) fn ids(&self, evidence: &Evidence<'_>) -> Ids {
+        let history = evidence.history;
         let stored = self.ids.as_ref();
         let (highest, highest_imported) =
             stored.map_or((0, 0), |it| (it.highest, it.highest_imported));
         let has_other_writer = self.highest_id > highest;
-        let may_be_lost =
-            has_other_writer || stored.map_or(may_lack_records, |it| it.history != history);
-        // The record of an earlier jump may be lost too, so each history jumps by another distance.
-        let hash = chronik_schema::guid(history, &[], None).as_u128();
+        let may_be_lost = has_other_writer
+            || evidence.ends_with_gap
+            || stored.map_or(evidence.may_lack_records, |it| it.history != history);
+        // The record of an earlier jump may be lost too, so each loss jumps by another distance.
+        let loss = format!("{history}@{}", evidence.log_end);
+        let hash = chronik_schema::guid(&loss, &[], None).as_u128();
         let distance = SKIPPED_IDS.start + (hash % SKIPPED_IDS.len() as u128) as i32;
         let skipped = if may_be_lost { distance } else { 0 };
+        let known = highest.max(self.highest_id).max(evidence.highest_reserved);
         Ids {
             history: history.to_owned(),
-            highest: highest.max(self.highest_id).saturating_add(skipped),
+            highest: known.saturating_add(skipped),
             highest_imported: if has_other_writer {
                 self.highest_id
             } else {

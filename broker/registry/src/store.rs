@@ -2,7 +2,7 @@
 //! whether they come from this node, a mirror or another registry (rule 2).
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use chronik_base::io::blocking;
@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use crate::error::{ApiError, Result, code};
 use crate::record::{Ids, Record};
-use crate::state::State;
+use crate::state::{Evidence, State};
 
 /// Compaction removes tombstones after a while. So a reader that is behind after this pause begins again.
 const MAX_PAUSE: Duration = Duration::from_mins(1);
@@ -30,8 +30,11 @@ pub(crate) trait Log: Send + Sync {
     /// Waits until all records are committed.
     fn settle(&self) -> BoxFuture<'_, Result<()>>;
 
-    /// Reads some committed records, and returns the offset after them. Blocks on the disk.
-    fn read(&self, from: i64) -> Result<(Vec<RawRecord>, i64)>;
+    /// Reads some committed records with their offsets, and returns where to go on. Blocks on the disk.
+    fn read(&self, from: i64) -> Result<(Vec<(i64, RawRecord)>, i64)>;
+
+    /// Waits until the metadata says that ids up to `highest` may be in use, if the cluster's version can.
+    fn reserve_ids(&self, highest: i32) -> BoxFuture<'_, Result<()>>;
 
     /// Appends the records as one batch, and waits until it is committed.
     fn append(&self, records: Vec<RawRecord>) -> BoxFuture<'_, Result<()>>;
@@ -45,6 +48,8 @@ pub(crate) struct TopicFacts {
     pub(crate) history: String,
     /// Whether records may have ids that the topic has never had.
     pub(crate) may_lack_records: bool,
+    /// See [`Log::reserve_ids`].
+    pub(crate) highest_reserved_id: i32,
     /// Whether a mirror copies the topic.
     pub(crate) is_mirrored: bool,
     /// The reason for which nothing can be written.
@@ -55,6 +60,9 @@ pub(crate) struct TopicFacts {
 struct Replayed {
     state: State,
     next_offset: i64,
+    /// The offset after the last record. Each batch ends with one that compaction keeps while it is the
+    /// newest, so records were lost or deleted if this is below `next_offset`.
+    records_end: i64,
 }
 
 pub(crate) struct Store {
@@ -63,6 +71,9 @@ pub(crate) struct Store {
     /// When the state was last up to date. Locked while records are read.
     reader: Arc<AsyncMutex<Instant>>,
     writer: AsyncMutex<()>,
+    /// The highest id that earlier leaders have reserved. Later reservations don't count, or each retry of a
+    /// refused write would use up an id.
+    inherited_id: OnceLock<i32>,
     /// The fingerprint of an imported schema's canonical form, by its own. `None` if it can't be parsed.
     pub(crate) canonical_forms: Mutex<HashMap<Uuid, Option<Uuid>>>,
 }
@@ -85,6 +96,7 @@ impl Store {
             replayed: Arc::default(),
             reader: Arc::new(AsyncMutex::new(Instant::now())),
             writer: AsyncMutex::default(),
+            inherited_id: OnceLock::new(),
             canonical_forms: Mutex::default(),
         }
     }
@@ -140,6 +152,7 @@ impl Store {
         Ok(Writer {
             store: self,
             topic,
+            inherited_id: *self.inherited_id.get_or_init(|| topic.highest_reserved_id),
             _turn: turn,
         })
     }
@@ -153,8 +166,9 @@ fn replay(log: &dyn Log, replayed: &RwLock<Replayed>, end: i64) -> Result<()> {
         }
         let (records, next) = log.read(from)?;
         let mut replayed = replayed.write();
-        for record in &records {
+        for (offset, record) in &records {
             replayed.state.read(record);
+            replayed.records_end = offset + 1;
         }
         // Without progress, the high watermark has gone back.
         replayed.next_offset = if next > from { next } else { return Ok(()) };
@@ -164,15 +178,21 @@ fn replay(log: &dyn Log, replayed: &RwLock<Replayed>, end: i64) -> Result<()> {
 pub(crate) struct Writer<'a> {
     store: &'a Store,
     topic: &'a TopicFacts,
+    inherited_id: i32,
     _turn: MutexGuard<'a, ()>,
 }
 
 impl Writer<'_> {
     /// The ids that may have been given out so far.
     pub(crate) fn ids(&self) -> Ids {
-        self.store
-            .state()
-            .ids(&self.topic.history, self.topic.may_lack_records)
+        let view = self.store.state();
+        view.ids(&Evidence {
+            history: &self.topic.history,
+            may_lack_records: self.topic.may_lack_records,
+            log_end: view.0.next_offset,
+            ends_with_gap: view.0.records_end < view.0.next_offset,
+            highest_reserved: self.inherited_id,
+        })
     }
 
     pub(crate) fn check_room(&self) -> Result<()> {
@@ -186,9 +206,11 @@ impl Writer<'_> {
         Err(ApiError::new(code::NOT_PERMITTED, message))
     }
 
-    /// Writes all records or none. The first one is `ids`, so that no deletion loses the highest id.
+    /// Writes all records or none. The last one is `ids`, so that no deletion loses the highest id.
     pub(crate) async fn write(self, ids: Ids, mut records: Vec<Record>) -> Result<()> {
-        records.insert(0, Record::Ids(ids));
+        // Readers see an id as soon as its record is committed, so the reservation comes first.
+        self.store.log.reserve_ids(ids.highest).await?;
+        records.push(Record::Ids(ids));
         let encoded = self.store.state().encode(&records);
         self.store.log.append(encoded).await?;
         // Otherwise the next request after a pause would read the whole log.

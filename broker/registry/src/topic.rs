@@ -1,6 +1,7 @@
 //! The topic `_schemas`: how it is created, what the metadata says about it, and its log.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use chronik_base::ids::LeaderEpoch;
 use chronik_base::io::clock::Clock;
@@ -10,17 +11,21 @@ use chronik_coordinator::internal_topic::InternalTopic;
 use chronik_coordinator::name_pattern::NameMatcher;
 use chronik_coordinator::runtime::{RawRecord, WriteError, committed_log_end, read_raw_records};
 use chronik_core::log::AppendOrigin;
-use chronik_core::metadata::Image;
 use chronik_core::metadata::mirror::MirrorPhase;
+use chronik_core::metadata::propose::{CommandError, propose};
 use chronik_core::metadata::topic_names::SCHEMAS_TOPIC;
+use chronik_core::metadata::{Capability, Command, Image, MetadataPlane};
 use chronik_core::stream::{Partition, TopicSettings as _};
 use futures::future::BoxFuture;
+use tokio::time::timeout;
 
 use crate::error::{ApiError, Result, Retry, code};
 use crate::store::{Log, TopicFacts};
 
 /// Room for the largest schema as a JSON string, and for the tombstones of a subject with many versions.
 const MAX_MESSAGE_BYTES: usize = 8 << 20;
+/// A proposal to a controller that has died gets no answer. After this time the request is tried again.
+const RESERVATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The topic gets as many replicas as that of the groups' offsets.
 pub(crate) fn definition(context: &CoordinatorContext) -> InternalTopic {
@@ -82,6 +87,7 @@ pub(crate) fn facts(context: &CoordinatorContext, image: &Image) -> TopicFacts {
         history: format!("{}/{topic_id}/{epoch}", image.cluster_id()),
         // Mirrored records have the ids of their source, also if its schemas are not copied.
         may_lack_records: is_restored || last_loss.is_some() || image.mirrors().next().is_some(),
+        highest_reserved_id: image.highest_schema_id(),
         is_mirrored: mirror.is_some(),
         read_only,
     }
@@ -108,6 +114,7 @@ pub(crate) struct LeaderLog {
     pub(crate) partition: Arc<Partition>,
     pub(crate) epoch: LeaderEpoch,
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) metadata: Arc<dyn MetadataPlane>,
 }
 
 impl Log for LeaderLog {
@@ -124,12 +131,32 @@ impl Log for LeaderLog {
         })
     }
 
-    fn read(&self, from: i64) -> Result<(Vec<RawRecord>, i64)> {
+    fn read(&self, from: i64) -> Result<(Vec<(i64, RawRecord)>, i64)> {
         read_raw_records(&self.partition, from).map_err(|error| {
             ApiError::unavailable(
                 Retry::Always,
                 format!("The topic {SCHEMAS_TOPIC} can't be read: {error}."),
             )
+        })
+    }
+
+    fn reserve_ids(&self, highest: i32) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let image = self.metadata.image();
+            if highest <= image.highest_schema_id()
+                || !image.supports(Capability::ReservedSchemaIds)
+            {
+                return Ok(());
+            }
+            let proposal = propose(&*self.metadata, Command::ReserveSchemaIds(highest));
+            let why = match timeout(RESERVATION_TIMEOUT, proposal).await {
+                Ok(Ok(_)) => return Ok(()),
+                Ok(Err(CommandError::NotCommitted(error))) => error.to_string(),
+                Ok(Err(CommandError::Refused(why))) => why.to_string(),
+                Err(_) => "the controller does not answer".to_owned(),
+            };
+            let message = format!("The id {highest} can't be reserved in the metadata: {why}.");
+            Err(ApiError::unavailable(Retry::Always, message))
         })
     }
 
@@ -173,8 +200,13 @@ impl Log for MissingLog {
         Box::pin(async { Ok(()) })
     }
 
-    fn read(&self, from: i64) -> Result<(Vec<RawRecord>, i64)> {
+    fn read(&self, from: i64) -> Result<(Vec<(i64, RawRecord)>, i64)> {
         Ok((Vec::new(), from))
+    }
+
+    /// The append fails, so no id is given out.
+    fn reserve_ids(&self, _: i32) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async { Ok(()) })
     }
 
     fn append(&self, _: Vec<RawRecord>) -> BoxFuture<'_, Result<()>> {

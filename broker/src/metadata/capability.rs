@@ -45,6 +45,8 @@ pub enum Capability {
 
     /// The nodes keep out the voters that a quorum recovery has given up.
     QuorumRecovery,
+    /// The metadata has the highest schema id, so that no loss in `_schemas` takes it along.
+    ReservedSchemaIds,
 }
 
 impl Capability {
@@ -70,7 +72,7 @@ impl Capability {
             | Self::SchemaRegistry
             | Self::SignsOfLife
             | Self::TopicRestore => ClusterVersion::INTEGRITY,
-            Self::QuorumRecovery => ClusterVersion::SELF_HEALING,
+            Self::QuorumRecovery | Self::ReservedSchemaIds => ClusterVersion::SELF_HEALING,
         }
     }
 }

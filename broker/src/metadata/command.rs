@@ -254,6 +254,8 @@ pub enum Command {
         /// How many ids are left out before the block, unless the ids are low.
         skipped: u32,
     },
+    /// Notes that the schema registry may have given out all ids up to this one.
+    ReserveSchemaIds(i32),
     /// Gives the operator lease to `holder`. Returns the lease's epoch.
     AcquireOperatorLease {
         /// The holder's name, for display only.
@@ -346,6 +348,7 @@ impl Command {
                     },
                 ..
             }) => ClusterVersion::INTEGRITY,
+            Self::ReserveSchemaIds(_) => ClusterVersion::SELF_HEALING,
             Self::UpdateFeatures(_) => ClusterVersion::COORDINATORS,
             Self::CommitRemoteLogs(commits) if commits.iter().any(RemoteCommit::names_pack) => {
                 ClusterVersion::INTEGRITY

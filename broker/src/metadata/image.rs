@@ -60,6 +60,7 @@ pub struct Image {
     pub(super) deleted_topics: Vector<TopicId>,
     pub(super) configs: OrdMap<ConfigResource, Settings>,
     pub(super) next_producer_id: ProducerId,
+    pub(super) highest_schema_id: i32,
     pub(super) cluster_version: ClusterVersion,
     /// The levels that were set. The other features have their default.
     pub(super) feature_levels: OrdMap<Feature, i16>,
@@ -121,6 +122,7 @@ impl Image {
             deleted_topics: Vector::new(),
             configs: OrdMap::new(),
             next_producer_id: ProducerId::FIRST,
+            highest_schema_id: 0,
             cluster_version,
             feature_levels: OrdMap::new(),
             acls: Arc::default(),
@@ -167,6 +169,11 @@ impl Image {
 
     pub fn node(&self, id: NodeId) -> Option<&Node> {
         self.nodes.get(&id).map(Arc::as_ref)
+    }
+
+    /// The highest id that the schema registry has reserved, or 0.
+    pub fn highest_schema_id(&self) -> i32 {
+        self.highest_schema_id
     }
 
     /// The current cluster version. Commands of a newer version are refused.

@@ -172,6 +172,7 @@ impl Image {
             .checked_mul(i64::from(target.timelines_since))
             .and_then(|jump| self.next_producer_id.get().checked_add(jump));
         image.next_producer_id = ProducerId::new(next_producer_id.ok_or(EpochsExhausted)?);
+        image.highest_schema_id = self.highest_schema_id;
         image.deleted_topics.clone_from(&self.deleted_topics);
         image.feature_levels.clone_from(&self.feature_levels);
         image.acls = Arc::clone(&self.acls);

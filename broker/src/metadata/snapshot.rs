@@ -68,6 +68,7 @@ pub fn encode(image: &Image) -> Vec<u8> {
         deleted_topics: image.deleted_topics().map(topic_id_to).collect(),
         configs: configs.collect(),
         next_producer_id: image.next_producer_id.get(),
+        highest_schema_id: image.highest_schema_id,
         cluster_version: image.cluster_version.get(),
         feature_levels: image
             .feature_levels
@@ -110,6 +111,7 @@ pub fn decode(bytes: Bytes) -> Result<Image, DecodeError> {
     let mut image = Image::empty_at(&snapshot.cluster_id, version);
     image.index = snapshot.index;
     image.next_producer_id = snapshot.next_producer_id.try_into()?;
+    image.highest_schema_id = snapshot.highest_schema_id;
     let levels = snapshot.feature_levels.into_iter().map(feature_level_from);
     image.feature_levels = levels.collect::<Result<_, _>>()?;
     image.stop = snapshot.stop.map(stop_from).transpose()?;

@@ -139,7 +139,7 @@ fn the_last_leader_has_a_flipped_bit_in_a_value() {
     assert_survives_on_the_last_leader(|node| flip(node, 15, 500, 1));
 }
 
-fn copy_dir(from: &Path, to: &Path) {
+pub(crate) fn copy_dir(from: &Path, to: &Path) {
     let copied = Command::new("cp").arg("-a").arg(from).arg(to).status();
     assert!(copied.unwrap().success());
 }

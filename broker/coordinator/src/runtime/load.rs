@@ -99,12 +99,12 @@ impl LogRecord for RawRecord {
     }
 }
 
-/// Reads some committed records from `from` on, for a state that follows its log. Returns also the offset
-/// after them. Blocks on the disk.
+/// Reads some committed records from `from` on, each with its offset, for a state that follows its log.
+/// Returns also the offset at which to go on. Blocks on the disk.
 pub fn read_raw_records(
     partition: &Partition,
     from: i64,
-) -> Result<(Vec<RawRecord>, i64), LoadError> {
+) -> Result<(Vec<(i64, RawRecord)>, i64), LoadError> {
     let request = read_request(partition, from.max(partition.offsets().log_start.get()));
     let offset = request.from;
     let batches = partition
@@ -114,7 +114,7 @@ pub fn read_raw_records(
     for bytes in &batches.data {
         let read = batch::read_batches(partition.topic(), bytes, |entry| match entry {
             LogEntry::Record(record, position) if position.offset.get() >= offset => {
-                records.push(record);
+                records.push((position.offset.get(), record));
             }
             LogEntry::Record(..) | LogEntry::Marker(..) => {}
         });

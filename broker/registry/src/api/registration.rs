@@ -159,13 +159,9 @@ impl Call<'_> {
     }
 
     fn next_version(&self, subject: &str) -> Result<i32> {
-        let last = self
-            .store
+        self.store
             .state()
-            .versions(subject)
-            .next_back()
-            .map_or(0, |it| it.number);
-        last.checked_add(1)
+            .next_version(subject)
             .ok_or_else(|| not_permitted(format!("Subject {subject} has used all versions.")))
     }
 

@@ -29,6 +29,10 @@ struct Records {
     committed: usize,
     /// The next append fails, although the log has its records.
     loses_next_ack: bool,
+    /// The next append fails, and writes nothing.
+    refuses_next_append: bool,
+    /// What the metadata has. `None` in a cluster version without reservations.
+    highest_reserved_id: Option<i32>,
 }
 
 #[derive(Default)]
@@ -60,23 +64,31 @@ impl Log for MemoryLog {
         Box::pin(async { Ok(()) })
     }
 
-    fn read(&self, from: i64) -> Result<(Vec<RawRecord>, i64)> {
+    fn read(&self, from: i64) -> Result<(Vec<(i64, RawRecord)>, i64)> {
         let log = self.0.lock();
         let end = log.committed.min(from as usize + 7);
-        Ok((
-            log.all[from as usize..end]
-                .iter()
-                .flatten()
-                .cloned()
-                .collect(),
-            end as i64,
-        ))
+        let slots = (from..).zip(&log.all[from as usize..end]);
+        let records = slots.filter_map(|(offset, slot)| Some((offset, slot.clone()?)));
+        Ok((records.collect(), end as i64))
+    }
+
+    fn reserve_ids(&self, highest: i32) -> BoxFuture<'_, Result<()>> {
+        if let Some(reserved) = &mut self.0.lock().highest_reserved_id {
+            *reserved = highest.max(*reserved);
+        }
+        Box::pin(async { Ok(()) })
     }
 
     fn append(&self, records: Vec<RawRecord>) -> BoxFuture<'_, Result<()>> {
         Box::pin(async {
             tokio::task::yield_now().await;
             let mut log = self.0.lock();
+            if std::mem::take(&mut log.refuses_next_append) {
+                return Err(ApiError::unavailable(
+                    Retry::IfIdempotent,
+                    "too few replicas",
+                ));
+            }
             log.all.extend(records.into_iter().map(Some));
             if std::mem::take(&mut log.loses_next_ack) {
                 return Err(ApiError::unavailable(
@@ -158,9 +170,13 @@ impl Leader {
             accepts_new_fields: self.accepts_new_fields,
         };
         let access: Arc<dyn Access> = Arc::new(NamedRights);
+        let topic = TopicFacts {
+            highest_reserved_id: self.log.0.lock().highest_reserved_id.unwrap_or(0),
+            ..self.topic.clone()
+        };
         let call = Call {
             store: &self.store,
-            topic: &self.topic,
+            topic: &topic,
             worker: &Worker::default(),
             access: &access,
             request: &request,

@@ -96,6 +96,7 @@ fn command_from(message: proto::Command) -> Result<Command, DecodeError> {
         Kind::AlterClientQuotas(message) => {
             Command::AlterClientQuotas(each_from(message.alterations, quota_from)?)
         }
+        Kind::ReserveSchemaIds(message) => Command::ReserveSchemaIds(message.highest),
         Kind::AllocateProducerIds(message) => Command::AllocateProducerIds {
             node: message.node.try_into()?,
             epoch: message.epoch.try_into()?,
@@ -332,6 +333,9 @@ fn kind_of(command: &Command) -> proto::command::Kind {
                     .map(|it| quota_to(&it.entity, it.key, it.value))
                     .collect(),
             })
+        }
+        &Command::ReserveSchemaIds(highest) => {
+            Kind::ReserveSchemaIds(proto::ReserveSchemaIds { highest })
         }
         Command::AllocateProducerIds {
             node,

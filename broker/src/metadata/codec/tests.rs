@@ -155,6 +155,7 @@ fn of_the_cluster() -> Vec<Command> {
             command: Box::new(Command::BeginDrain(NodeId::new(3))),
         },
         downgrade(Feature::Transaction, 1),
+        Command::ReserveSchemaIds(3),
     ]
 }
 

@@ -38,6 +38,11 @@ impl State {
         })
     }
 
+    pub(super) fn reserve_schema_ids(&mut self, highest: i32) -> Outcome {
+        self.image.highest_schema_id = self.image.highest_schema_id.max(highest);
+        Outcome::Done
+    }
+
     /// The lease's epoch is the command's Raft index, so no two leases ever have the same epoch.
     pub(super) fn acquire_operator_lease(&mut self, holder: String) -> Outcome {
         let epoch = self.image.index;

@@ -175,6 +175,7 @@ impl State {
                 epoch,
                 skipped,
             } => self.allocate_producer_ids(node, epoch, skipped),
+            Command::ReserveSchemaIds(highest) => Ok(self.reserve_schema_ids(highest)),
             Command::AcquireOperatorLease { holder } => Ok(self.acquire_operator_lease(holder)),
             Command::SetClusterVersion(version) => self.set_cluster_version(version),
             Command::UpdateFeatures(updates) => self.update_features(&updates),

@@ -139,6 +139,16 @@ fn the_newest_deletions_are_remembered_in_their_order() {
 }
 
 #[test]
+fn the_highest_schema_id_never_goes_down() {
+    let mut cluster = orders(1);
+    for highest in [7, 3] {
+        cluster.done(Command::ReserveSchemaIds(highest));
+    }
+    let decoded = snapshot::decode(snapshot::encode(&cluster.image()).into());
+    assert_eq!(decoded.expect("it is valid").highest_schema_id(), 7);
+}
+
+#[test]
 fn producer_ids_come_in_blocks_that_never_overlap_and_only_for_the_current_registration() {
     let mut cluster = orders(1);
     let node = NodeId::new(1);

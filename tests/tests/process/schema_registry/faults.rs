@@ -15,6 +15,7 @@ use chronik_tests::{Cluster, Node, WAIT_TIMEOUT, env_number, wait_until};
 use serde_json::json;
 
 use super::{client, start};
+use crate::damaged_replicas::copy_dir;
 use crate::mirroring::site::Site;
 
 const CLIENTS: usize = 20;
@@ -294,4 +295,78 @@ fn a_mirror_serves_the_sources_schemas_and_skips_ids_after_a_failover() {
     west.mirror("failover", "--all --yes").expect_success();
     assert!(copy.register("s", "new").unwrap() > SKIPPED_IDS);
     assert_eq!(copy.schema(2), avro_with("b"));
+}
+
+#[test]
+fn ids_jump_after_the_loss_of_the_last_schema_is_accepted() {
+    let mut cluster = start(1, &REGISTRY);
+    for (id, field) in [(1, "first"), (2, "second"), (3, "third")] {
+        assert_eq!(client(&cluster[0]).register("s", field), Ok(id));
+    }
+    cluster[0].stop();
+    let path = cluster[0]
+        .data_dir()
+        .join("wal/_schemas/0/00000000000000000000.log");
+    let mut segment = std::fs::read(&path).unwrap();
+    let position = segment.windows(5).position(|it| it == b"third").unwrap();
+    segment[position] ^= 1;
+    std::fs::write(&path, segment).unwrap();
+    cluster[0].start();
+    assert_eq!(cluster.administer(&["scrub"]).code, 1);
+    wait_until("the loss to be accepted", || {
+        cluster
+            .administer(&["accept-loss", "_schemas:0", "--yes"])
+            .code
+            == 0
+    });
+    wait_until("the end of the damage", || {
+        cluster.administer(&["status", "--output=json"]).json()["damaged"] == 0
+    });
+    let registry = client(&cluster[0]);
+    let id = registry.register("s", "other").unwrap();
+    assert!(id > SKIPPED_IDS, "{id}");
+    assert_eq!(registry.schema(2), avro_with("second"));
+    assert_eq!(registry.ask("GET /schemas/ids/3")["error_code"], 40403);
+}
+
+#[test]
+fn ids_outlast_a_single_replica_that_returns_from_an_old_copy() {
+    let single = [("offsets.topic.replication.factor", "1")];
+    let mut cluster = start(3, &[&REGISTRY[..], &single].concat());
+    assert_eq!(client(&cluster[0]).register("s", "a"), Ok(1));
+    let leader = cluster.partition_leader(0, "_schemas", 0);
+    let (node, copies) = (&mut cluster[leader], tempfile::tempdir().unwrap());
+    let (dir, copy) = (node.data_dir().to_owned(), copies.path().join("copy"));
+    node.stop();
+    copy_dir(&dir, &copy);
+    node.start();
+    assert_eq!(client(node).register("s", "lost"), Ok(2));
+    node.stop();
+    // Only the records are old, because a node with old metadata may exit once.
+    std::fs::remove_dir_all(copy.join("wal/__meta")).unwrap();
+    for name in ["wal/__meta", "metadata-end"] {
+        copy_dir(&dir.join(name), &copy.join(name));
+    }
+    std::fs::remove_dir_all(&dir).unwrap();
+    copy_dir(&copy, &dir);
+    node.start();
+    let registry = client(node);
+    assert_eq!(registry.ask("GET /subjects/s/versions"), json!([1]));
+    let id = registry.register("s", "other").unwrap();
+    assert!(id > 2, "{id}");
+}
+
+#[test]
+fn ids_outlast_the_deletion_of_their_topic() {
+    let cluster = start(1, &REGISTRY);
+    let run = |command: &str| {
+        cluster[0]
+            .run(&command.split(' ').collect::<Vec<_>>())
+            .expect_success()
+    };
+    assert_eq!(client(&cluster[0]).register("s", "a"), Ok(1));
+    run("broker config --set chronik.schema.registry.enable=false");
+    run("topic delete _schemas");
+    run("broker config --set chronik.schema.registry.enable=true");
+    assert_eq!(client(&cluster[0]).register("s", "b"), Ok(2));
 }
