@@ -87,6 +87,7 @@ fn a_record_without_an_intact_copy_is_named_everywhere_until_its_loss_is_accepte
     for line in [
         "partitions: 1 without an intact copy of some records",
         "t      0          0     no intact copy  1",
+        "`chronik cluster accept-loss t:0` gives up the records that have no intact copy",
     ] {
         assert!(text.lines().any(|it| it == line), "{text}");
     }
@@ -138,6 +139,99 @@ fn a_record_without_an_intact_copy_is_named_everywhere_until_its_loss_is_accepte
         let lines = node.log_lines_containing("requested the acceptance of a loss");
         lines.len() == 1
     });
+}
+
+/// Three topics with two partitions each, whose oldest segments are deleted by hand. Each partition had the
+/// records `old` and `new`, in a segment each.
+fn node_without_oldest_segments(topics: [&str; 3]) -> Node {
+    let mut node = Node::start_with(&[NO_SCRUBBING]);
+    let old = format!("old{}\n", "-".repeat(600_000));
+    let new = old.replace("old", "new");
+    for topic in topics {
+        let create = [
+            "topic",
+            "create",
+            topic,
+            "--partitions=2",
+            "--config=segment.bytes=1048576",
+        ];
+        node.run(&create).expect_success();
+        for partition in ["--partition=0", "--partition=1"] {
+            for record in [&old, &new] {
+                let produce = ["produce", topic, partition, "--compression=none"];
+                node.run_with_input(&produce, record).expect_success();
+            }
+        }
+    }
+    node.stop();
+    for topic in topics {
+        for partition in 0..2 {
+            let segment = SEGMENT.replace("t/0", &format!("{topic}/{partition}"));
+            fs::remove_file(node.data_dir().join(segment)).unwrap();
+        }
+    }
+    node.start();
+    node
+}
+
+#[test]
+fn segments_that_were_deleted_by_hand_are_given_up_for_a_topic_or_for_all() {
+    let node = node_without_oldest_segments(["a", "b", "c"]);
+    let accept = |arguments: &[&str]| administer(&node, &[&["accept-loss"], arguments].concat());
+    let wait_for_damage = |partitions: u64| {
+        wait_until("the number of damaged partitions", || {
+            let status = status(&node);
+            status["damaged"] == partitions && status["without_intact_copy"] == partitions
+        });
+    };
+    let assert_advice = |scope: &str| {
+        let text = administer(&node, &["status"]).expect_success();
+        assert!(
+            text.contains(&format!("accept-loss {scope}` gives up")),
+            "{text}"
+        );
+    };
+    wait_for_damage(6);
+    let consumed = node.run(&["consume", "a", "--from-beginning", "--exit-at-end"]);
+    assert_eq!((consumed.code, &*consumed.stdout), (1, ""));
+
+    let plan = accept(&["a", "--dry-run"]).expect_success();
+    let partitions: Vec<_> = plan
+        .lines()
+        .filter(|it| it.starts_with("partition"))
+        .collect();
+    assert_eq!(partitions, ["partition a:0", "partition a:1"]);
+    let unconfirmed = accept(&["a"]);
+    assert_fails(
+        &unconfirmed,
+        2,
+        "of 2 partitions for good; confirm it with --yes",
+    );
+    assert_eq!(unconfirmed.stdout, plan);
+    assert_fails(&accept(&["--yes"]), 2, "required");
+    assert_fails(&accept(&["a", "--all", "--yes"]), 2, "cannot be used with");
+    assert_fails(&accept(&["d", "--yes"]), 1, "there is no topic d");
+    assert_eq!(status(&node)["without_intact_copy"], 6);
+
+    let accepted = accept(&["a", "--yes"]).expect_success();
+    assert_eq!(
+        accepted,
+        format!("{plan}accepted the loss in a:0\naccepted the loss in a:1\n")
+    );
+    wait_for_damage(4);
+    assert_advice("--all");
+    assert_fails(&accept(&["a", "--yes"]), 1, "nothing to give up");
+    accept(&["b", "--yes"]).expect_success();
+    wait_for_damage(2);
+    assert_advice("c");
+
+    let result = accept(&["--all", "--yes", "--output=json"]).json();
+    assert_eq!(result["left_out"], json!([]));
+    assert_eq!(result["losses"][1]["accepted"], true, "{result}");
+    wait_for_damage(0);
+    for topic in ["a", "b", "c"] {
+        assert_eq!(node.consume_all(topic).replace('-', ""), "new\nnew\n");
+    }
 }
 
 /// Topic `t` has its replicas on the nodes 0 and 1, and their records are in the segments.
@@ -201,6 +295,12 @@ fn only_force_gives_up_a_record_that_an_absent_replica_may_have() {
     assert_eq!(status(node)["without_intact_copy"], 0);
     let refused = administer(node, &["accept-loss", "t:0", "--yes"]);
     assert_fails(&refused, 1, "the replica on node 1 is not available");
+    for scope in ["t", "--all"] {
+        let refused = administer(node, &["accept-loss", scope, "--yes"]);
+        assert_fails(&refused, 1, "left out 1 damaged partition");
+        let reason = "left out t:0: a repair may still succeed: the replica on node 1";
+        assert!(refused.stdout.starts_with(reason), "{refused:?}");
+    }
     administer(node, &["accept-loss", "t:0", "--yes", "--force"]).expect_success();
     wait_until("the end of the damage", || status(node)["damaged"] == 0);
     assert_eq!(node.consume_all("t"), "first\nthird\n");

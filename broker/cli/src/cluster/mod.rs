@@ -1,5 +1,6 @@
 //! `chronik cluster`: shows and administers the cluster through the gRPC port of any node.
 
+mod accept_loss;
 mod clocks;
 mod connect;
 mod damage;
@@ -73,8 +74,8 @@ enum ClusterCommand {
     Elect(elect::ElectArgs),
     /// Check all logs of running nodes for damage now; exit code 1 if any is left after the repairs
     Scrub(scrub::ScrubArgs),
-    /// Give up the records of a damaged partition that have no intact copy, so that consumers can pass them
-    AcceptLoss(damage::AcceptLossArgs),
+    /// Give up the records of damaged partitions that have no intact copy, so that consumers can pass them
+    AcceptLoss(accept_loss::AcceptLossArgs),
     /// Show the metadata's Raft group, or change its voters and leader
     Voters(voters::VotersArgs),
     /// Enable what a new release adds, once all nodes run it; they can't return to the earlier release
@@ -124,7 +125,7 @@ pub(super) async fn run(args: ClusterArgs, global: &GlobalArgs) -> Result<(), Fa
         ClusterCommand::Reassign(args) => reassign::run(args, &connection, out).await,
         ClusterCommand::Elect(args) => elect::run(&args, &connection, out).await,
         ClusterCommand::Scrub(args) => scrub::run(&args, &connection, out).await,
-        ClusterCommand::AcceptLoss(args) => damage::accept_loss(&args, &connection, out).await,
+        ClusterCommand::AcceptLoss(args) => accept_loss::run(&args, &connection, out).await,
         ClusterCommand::Upgrade => upgrade::run(&connection, out).await,
         ClusterCommand::Voters(args) => voters::run(args, &connection, out).await,
     }

@@ -6,7 +6,7 @@ use tonic::Status;
 
 use super::clocks::ClockRow;
 use super::connect::AdminConnection;
-use super::damage::{DamageRow, damage_rows, damage_table};
+use super::damage::{DamageRow, damage_rows, damage_table, scope_without_intact_copy};
 use super::drain::{DrainRow, format_bytes};
 use super::failover::{self, is_interrupted};
 use super::nodes::{NodeRow, nodes_table};
@@ -192,7 +192,7 @@ async fn query(connection: &AdminConnection) -> Result<(ClusterStatus, Option<St
     let mut status = ClusterStatus::new(answer, unhealthy, moves);
     // A release without this call counts no damage.
     if status.damaged > 0 {
-        let request = ListDamagedPartitionsRequest {};
+        let request = ListDamagedPartitionsRequest::default();
         let listed = client.list_damaged_partitions(request).await?.into_inner();
         status.damage = damage_rows(&listed.partitions);
     }
@@ -297,9 +297,12 @@ fn damage_section(status: &ClusterStatus) -> String {
     let shown = &status.damage[..MAX_ROWS.min(status.damage.len())];
     let rest = rows_left(status.damage.len(), shown.len());
     let advice = if status.without_intact_copy > 0 {
-        "`chronik cluster accept-loss TOPIC:PARTITION` gives up the records that have no intact copy\n"
+        let scope = scope_without_intact_copy(&status.damage);
+        format!(
+            "`chronik cluster accept-loss {scope}` gives up the records that have no intact copy\n"
+        )
     } else {
-        ""
+        String::new()
     };
     format!("\ndamaged replicas\n{}{rest}{advice}", damage_table(shown))
 }

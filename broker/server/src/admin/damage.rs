@@ -108,6 +108,21 @@ pub(crate) fn damaged_partitions(image: &Image) -> Vec<proto::DamagedPartition> 
     damaged
 }
 
+/// The damaged partitions of one topic, or of all.
+pub(super) fn list(
+    image: &Image,
+    topic: Option<&str>,
+) -> Result<proto::ListDamagedPartitionsResponse, Status> {
+    if let Some(name) = topic.filter(|name| image.topic(name).is_none()) {
+        return Err(Status::not_found(format!("there is no topic {name}")));
+    }
+    let mut partitions = damaged_partitions(image);
+    partitions.retain(|it| topic.is_none_or(|name| name == it.topic));
+    let total = partitions.len() as u32;
+    partitions.truncate(MAX_LISTED_PARTITIONS);
+    Ok(proto::ListDamagedPartitionsResponse { partitions, total })
+}
+
 /// What the acceptance of a loss would give up. A follower that may lack its end just catches up.
 fn loss(mut partition: proto::DamagedPartition) -> proto::DamagedPartition {
     let leader = partition.leader;

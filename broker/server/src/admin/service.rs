@@ -397,11 +397,10 @@ impl Admin for AdminService {
 
     async fn list_damaged_partitions(
         &self,
-        _request: Request<proto::ListDamagedPartitionsRequest>,
+        request: Request<proto::ListDamagedPartitionsRequest>,
     ) -> RpcResult<proto::ListDamagedPartitionsResponse> {
-        let mut partitions = damage::damaged_partitions(&self.image());
-        partitions.truncate(damage::MAX_LISTED_PARTITIONS);
-        answer(proto::ListDamagedPartitionsResponse { partitions })
+        let topic = request.into_inner().topic;
+        answer(damage::list(&self.image(), topic.as_deref())?)
     }
 
     async fn accept_loss(
