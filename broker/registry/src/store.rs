@@ -43,8 +43,8 @@ pub(crate) trait Log: Send + Sync {
 /// What the metadata says about the topic.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct TopicFacts {
-    /// Changes whenever acknowledged records may have been lost: with a restore, a mirror's failover or an
-    /// unclean election.
+    /// Changes whenever acknowledged records may have been lost: with a restore, a mirror's failover, an
+    /// unclean election or a quorum recovery.
     pub(crate) history: String,
     /// Whether records may have ids that the topic has never had.
     pub(crate) may_lack_records: bool,

@@ -83,10 +83,16 @@ pub(crate) fn facts(context: &CoordinatorContext, image: &Image) -> TopicFacts {
     };
     let topic_id = topic.map(|it| it.id.to_string()).unwrap_or_default();
     let epoch = last_loss.map_or(-1, LeaderEpoch::get);
+    // The survivor of a lost quorum may lack the newest records and their reservations alike.
+    let recovery = image.quorum_recoveries().last();
+    let lineage = recovery.map(|it| format!("/{}", it.id)).unwrap_or_default();
     TopicFacts {
-        history: format!("{}/{topic_id}/{epoch}", image.cluster_id()),
+        history: format!("{}/{topic_id}/{epoch}{lineage}", image.cluster_id()),
         // Mirrored records have the ids of their source, also if its schemas are not copied.
-        may_lack_records: is_restored || last_loss.is_some() || image.mirrors().next().is_some(),
+        may_lack_records: is_restored
+            || last_loss.is_some()
+            || recovery.is_some()
+            || image.mirrors().next().is_some(),
         highest_reserved_id: image.highest_schema_id(),
         is_mirrored: mirror.is_some(),
         read_only,
