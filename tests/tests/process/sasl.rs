@@ -2,12 +2,14 @@
 
 use std::time::Instant;
 
+use chronik_base::security::jwt::testing::TestIssuer;
 use chronik_tests::clients::create_producer;
+use chronik_tests::console::{CONSOLE, ConsoleClient};
 use chronik_tests::metrics_reference::assert_documented;
 use chronik_tests::raw_connection::{RawConnection, encode_bytes, encode_string};
 use chronik_tests::{Node, WAIT_TIMEOUT, run_chronik, run_chronik_with_input, wait_for};
 use rdkafka::producer::FutureRecord;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 const SASL_HANDSHAKE: i16 = 17;
 const SASL_AUTHENTICATE: i16 = 36;
@@ -56,6 +58,47 @@ fn a_node_starts_without_the_keys_for_tokens_and_reports_that() {
         );
         assert_documented(&metrics, &[&name]);
     }
+}
+
+#[test]
+fn an_unverified_email_address_is_refused_for_clients_and_in_the_console() {
+    let (dir, issuer) = (tempfile::tempdir().unwrap(), TestIssuer::new("k"));
+    let write = |name: &str, text: &str| {
+        let path = dir.path().join(name);
+        std::fs::write(&path, text).unwrap();
+        path.display().to_string()
+    };
+    let keys = format!("file://{}", write("keys.json", &issuer.jwks()));
+    let node = Node::start_with(&[
+        CONSOLE,
+        ("listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT"),
+        ("sasl.enabled.mechanisms", "OAUTHBEARER"),
+        ("sasl.oauthbearer.jwks.endpoint.url", &keys),
+        ("sasl.oauthbearer.expected.issuer", "issuer"),
+        ("sasl.oauthbearer.expected.audience", "kafka"),
+        ("sasl.oauthbearer.sub.claim.name", "email"),
+    ]);
+    for (flag, is_accepted) in [
+        (json!(true), true),
+        (Value::Null, true),
+        (json!(false), false),
+        (json!("false"), false),
+    ] {
+        let claims = json!({"email": "admin@example.org", "email_verified": flag});
+        let token = issuer.token("1", i32::MAX.into(), claims);
+        let properties = format!(
+            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\n\
+             sasl.oauthbearer.token.endpoint.url=file://{}\n",
+            write("token", &token)
+        );
+        let config = write("client.properties", &properties);
+        let listed = node.run(&["topic", "list", "--command-config", &config]);
+        let browser = ConsoleClient::new(&node).with("authorization", &format!("Bearer {token}"));
+        let status = browser.get("/api/v1/topics").status;
+        let expected = if is_accepted { (0, 200) } else { (1, 401) };
+        assert_eq!((listed.code, status), expected, "{flag}: {listed:?}");
+    }
+    log_line(&node, "the provider has not verified the user name");
 }
 
 #[tokio::test]
