@@ -19,6 +19,8 @@ pub(crate) enum RecordReason {
     LeaderLogStart,
     /// The topic is neither tiered nor backed up, so the remote log is dropped.
     UploadsOff { is_backup_enabled: bool },
+    /// A leader that may lack its end can't read the remote log, and uploads its own anew.
+    LostManifest { is_loss_accepted: bool },
 }
 
 /// The leader's log, as a reason is checked against it.
@@ -34,6 +36,7 @@ impl RecordReason {
             Self::Retention { .. } => REMOTE_RETENTION,
             Self::LeaderLogStart => REMOTE_LOG_START,
             Self::UploadsOff { .. } => UPLOADS_OFF,
+            Self::LostManifest { .. } => LOST_MANIFEST,
         }
     }
 
@@ -58,6 +61,9 @@ impl RecordReason {
                 !is_drop && (log_start <= offsets.log_start || (has_limits && is_committed))
             }
             Self::LeaderLogStart => !is_drop && is_deleted_locally,
+            Self::LostManifest { is_loss_accepted } => {
+                is_drop && is_deleted_locally && is_loss_accepted && !config.tiering.is_tiered
+            }
             Self::UploadsOff { is_backup_enabled } => {
                 let is_backed_up = log.topic == SCHEMAS_TOPIC
                     || (is_backup_enabled && log.topic != TRANSACTION_STATE_TOPIC);

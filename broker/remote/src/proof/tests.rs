@@ -101,6 +101,7 @@ fn a_remote_log_loses_only_what_has_expired_or_what_its_leader_has_deleted() {
     let plain = LogConfig::default();
     let retention = |ms| RecordReason::Retention { ms, bytes: None };
     let off = |is_backup_enabled| RecordReason::UploadsOff { is_backup_enabled };
+    let lost = |is_loss_accepted| RecordReason::LostManifest { is_loss_accepted };
     let to = |offset| RemoteChange::LogStart(Offset::new(offset));
     let drop = RemoteChange::Drop {
         previous: None,
@@ -118,6 +119,9 @@ fn a_remote_log_loses_only_what_has_expired_or_what_its_leader_has_deleted() {
         (off(false), drop, &plain, true),
         (off(true), drop, &plain, false),
         (off(false), drop, &tiered, false),
+        (lost(true), drop, &plain, true),
+        (lost(false), drop, &plain, false),
+        (lost(true), drop, &tiered, false),
     ] {
         let log = LeaderLog {
             topic: "t",

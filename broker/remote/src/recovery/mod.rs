@@ -43,6 +43,7 @@ use crate::format::OpenTransaction;
 use crate::manifest::{Manifest, ObjectError};
 use crate::memory::MemoryBudget;
 use crate::ownership::NotOwner;
+use crate::proof::{GivenUp, RecordReason, count_given_up};
 use crate::upload::UploadOptions;
 
 static FAILED_RECOVERIES: RateLimitedLog = RateLimitedLog::new("failed recoveries");
@@ -323,7 +324,12 @@ impl Recovery {
                         previous: attempt.log.remote_log().manifest_object(),
                         log_start: partition.offsets().log_start,
                     };
-                    return Ok(self.committer.commit(id, epoch, drop).await?);
+                    let reason = RecordReason::LostManifest {
+                        is_loss_accepted: self.is_loss_accepted(&attempt.log),
+                    };
+                    let committer = &self.committer;
+                    let dropped = committer.commit_deleting(&partition, epoch, drop, reason);
+                    return Ok(dropped.await?);
                 }
             }
             Err(error @ (RecoveryError::Object(_) | RecoveryError::LostManifest { .. })) => {
@@ -383,7 +389,7 @@ impl Recovery {
         let (id, has_records) = (partition.id(), log.log_start < log.end);
         if image.skips_lost_manifest(&id) || (!has_records && image.skips_lost_objects(&id)) {
             holes::report(partition, log.log_start..log.end, &error);
-            crate::proof::count_given_up(crate::proof::GivenUp::LostManifest(log));
+            count_given_up(GivenUp::LostManifest(log));
             Ok(())
         } else if has_records && image.is_being_restored(&id) {
             Err(RecoveryError::LostManifest {
