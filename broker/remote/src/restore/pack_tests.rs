@@ -80,7 +80,10 @@ async fn rule_21_a_copy_has_the_packs_or_goes_on_naming_them_until_the_source_is
 
         source.insert(&key, pack.clone());
         assert_eq!(problems_of_copy(&target).await, [""; 0]);
-        assert_eq!(target.keys(keys::LOGS), source.keys(keys::LOGS));
+        // The backup does not need an earlier pack, if `start` has left one.
+        let mut needed = source.keys(keys::LOGS);
+        needed.retain(|it| *it == key || !it.starts_with(keys::PACKS));
+        assert_eq!(target.keys(keys::LOGS), needed);
         for key in target.keys(keys::LOGS) {
             assert_eq!(target.object(&key), source.object(&key));
         }
