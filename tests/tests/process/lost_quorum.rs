@@ -67,7 +67,8 @@ fn wait_for_voters(cluster: &Cluster, asked: usize, count: usize) {
     let admin = cluster[asked].grpc_address();
     wait_until("the voters", || {
         let listed = run_chronik(&["cluster", "voters", "--admin", &admin]);
-        let is_voter = |line: &&str| line.split_whitespace().any(|it| it == "voter");
+        let is_voter =
+            |line: &&str| matches!(line.split_whitespace().nth(1), Some("leader" | "voter"));
         listed.stdout.lines().filter(is_voter).count() == count
     });
 }
@@ -282,8 +283,8 @@ fn lost_voters_with_a_leader_of_their_own_harm_neither_the_survivor_nor_its_back
 }
 
 #[test]
-fn lost_voters_of_0_3_harm_neither_the_survivor_nor_its_backups() {
-    if let Some(released) = released_binary("CHRONIK_0_3_BIN") {
+fn lost_voters_of_the_previous_release_harm_neither_the_survivor_nor_its_backups() {
+    if let Some(released) = released_binary("CHRONIK_PREVIOUS_BIN") {
         lost_voters_run_on_their_own(Some(&released));
     }
 }

@@ -182,7 +182,8 @@ async fn a_recovery_is_atomic_and_repeatable_and_refuses_wrong_nodes() {
             "{point}"
         );
     }
-    planned.write(disk, dirs().0).expect("no faults");
+    let disk = disk.kill();
+    planned.write(&disk, dirs().0).expect("no faults");
     for seed in 0..10 {
         let repeated = plan(&(local.clone(), disk.crash(seed)), Some(&[0, 1]));
         assert!(repeated.expect("intact").is_none(), "seed {seed}");

@@ -77,8 +77,8 @@ fn the_survivor_of_three_brings_the_cluster_back_with_all_its_records() {
     assert_eq!(resource["status"]["ready"], "3/3");
 
     let voters = cluster.chronik(&["cluster", "voters"]);
-    let roles = voters.split_whitespace().filter(|it| *it == "voter");
-    assert_eq!(roles.count(), 3, "{voters}");
+    let votes = |line: &&str| matches!(line.split_whitespace().nth(1), Some("leader" | "voter"));
+    assert_eq!(voters.lines().filter(votes).count(), 3, "{voters}");
     let topic = cluster.chronik_json(&["topic", "describe", "t"]);
     for partition in topic["partitions"].as_array().expect("a list") {
         let in_sync = partition["isr"].as_array().map(Vec::len);
