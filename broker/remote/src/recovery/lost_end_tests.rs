@@ -185,14 +185,30 @@ async fn rule_8_a_log_that_an_earlier_release_has_let_diverge_keeps_its_records(
 
 #[tokio::test(start_paused = true)]
 async fn rule_8_a_diverged_tiered_log_replaces_only_the_objects_that_differ() {
+    // The first of them is in a page, or in the first level.
+    for manifest_entries in [4, 100] {
+        let mut setup = LeaderSetup::tiered();
+        setup.options.manifest_entries = manifest_entries;
+        let leader = diverged(setup, 60).await;
+        let partition = orders(&leader);
+        leader.bucket.set_down(false);
+        let before = leader.manifest(&partition).await.objects;
+        assert_eq!(leader.back_up(&partition).await, None);
+        let after = leader.manifest(&partition).await.objects;
+        assert_eq!(before[..2], after[..2]);
+        assert!(leader.uploaded(&partition).await == local(&partition).0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_13_the_records_of_a_diverged_log_do_not_expire_with_the_objects_at_their_offsets() {
     let mut setup = LeaderSetup::tiered();
-    setup.options.manifest_entries = 100;
-    let leader = diverged(setup, 60).await;
+    // The log has 35,000 bytes, and the store 75,000.
+    setup.log.retention_bytes = Some(40_000);
+    let leader = diverged(setup, 10).await;
     let partition = orders(&leader);
     leader.bucket.set_down(false);
-    let before = leader.manifest(&partition).await.objects;
-    assert_eq!(leader.back_up(&partition).await, None);
-    let after = leader.manifest(&partition).await.objects;
-    assert_eq!(before[..2], after[..2]);
-    assert!(leader.uploaded(&partition).await == local(&partition).0);
+    pass(MINUTE).await;
+    assert_eq!(leader.record(&partition).log_start, Offset::FIRST);
+    assert_eq!(partition.offsets().log_start, Offset::FIRST);
 }

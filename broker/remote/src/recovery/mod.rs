@@ -26,7 +26,7 @@ use bytes::Bytes;
 use chronik_base::ids::{LeaderEpoch, Offset, TopicPartition};
 use chronik_base::io::propagate_panic;
 use chronik_base::io::rate_limited_log::RateLimitedLog;
-use chronik_core::metadata::{ProposeError, Refused, RemoteChange, RemoteLog};
+use chronik_core::metadata::{Capability, ProposeError, Refused, RemoteChange, RemoteLog};
 use chronik_core::stream::{LogRecovery, Partition, PartitionError, RecoveryCause};
 use download::FailedPiece;
 use futures::StreamExt as _;
@@ -55,6 +55,8 @@ pub const MANIFEST_LOST_IN_RESTORE: &str = "; put the object back, restore an ea
 /// Likewise, for a leader that has lost its end.
 const LOST_ON_DISK_TOO: &str =
     "; put the object back, or do without its records (see: chronik cluster accept-loss)";
+/// Likewise, in a cluster version without that command.
+const LOST_BEFORE_UPGRADE: &str = "; put the object back, or finish the upgrade and do without its records (see: chronik cluster upgrade, chronik cluster accept-loss)";
 
 /// Numbers for the metrics. The counters begin with the process.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -533,11 +535,13 @@ impl Recovery {
             return;
         }
         let (topic, partition) = (partition.topic(), partition.index());
+        let can_accept_loss = (self.context.metadata.image()).supports(Capability::DamageReports);
         let remedy = match error {
             RecoveryError::LostManifest { .. } => MANIFEST_LOST_IN_RESTORE,
             RecoveryError::Object(error) if error.is_lost() => match cause {
                 RecoveryCause::ClusterRestore | RecoveryCause::TopicRestore => LOST_IN_RESTORE,
-                RecoveryCause::LostEnd => LOST_ON_DISK_TOO,
+                RecoveryCause::LostEnd if can_accept_loss => LOST_ON_DISK_TOO,
+                RecoveryCause::LostEnd => LOST_BEFORE_UPGRADE,
                 RecoveryCause::UncleanElection => "; put the object back, or delete the topic",
             },
             _ => "",

@@ -21,6 +21,7 @@ use crate::context::{RemoteContext, remote_log};
 use crate::manifest::{self, ObjectEntry, ObjectError};
 use crate::ownership::NotOwner;
 use crate::proof::RecordReason;
+use crate::upload::rewritten_from;
 
 /// The number of manifests that are downloaded at once.
 const MANIFESTS_AT_ONCE: usize = 8;
@@ -208,7 +209,9 @@ impl Retention {
         mut oldest: Option<OldestObject>,
     ) -> Check {
         let record = remote_log(&self.context.metadata.image(), partition.id());
-        let found = if self.context.is_owner() {
+        // The age of an object says nothing of newer records that the log has at its offsets.
+        let is_rewritten = rewritten_from(partition.log(), &record).is_some();
+        let found = if self.context.is_owner() && !is_rewritten {
             let found = self.log_start(&partition, &record, limits, &mut oldest);
             found
                 .await

@@ -197,7 +197,7 @@ impl Job {
         let (id, log) = (self.partition.id(), self.partition.log());
         let record = remote_log(&context.metadata.image(), id);
         let previous = record.manifest.map(|at| at.object);
-        let manifest = match record.manifest {
+        let mut manifest = match record.manifest {
             Some(at) if !matches!(kind, JobKind::Repair | JobKind::Heal | JobKind::Drop) => {
                 Some(self.load_manifest(at, record.end).await?)
             }
@@ -258,7 +258,7 @@ impl Job {
             },
             JobKind::FullObjects | JobKind::Everything | JobKind::NewManifest => {}
         }
-        let Some(plan) = self.plan(kind, &facts, &record, manifest.as_ref())? else {
+        let Some(plan) = self.plan(kind, &facts, &record, manifest.as_mut()).await? else {
             let has_moved = log_start > record.log_start;
             return Ok((
                 has_moved.then_some(RemoteChange::LogStart(log_start)),
@@ -270,18 +270,29 @@ impl Job {
         Ok(uploaded(written.await?))
     }
 
-    fn plan(
+    async fn plan(
         &self,
         kind: JobKind,
         facts: &LogFacts,
         record: &RemoteLog,
-        manifest: Option<&Manifest>,
+        manifest: Option<&mut Manifest>,
     ) -> Result<Option<Plan>, UploadError> {
+        let Resources {
+            context, options, ..
+        } = &*self.resources;
         // A new manifest would have the log's epochs, and local retention would take its records for uploaded.
-        let rewritten = facts.rewritten_from.filter(|_| facts.is_tiered);
-        let Some((from, manifest)) = rewritten.zip(manifest) else {
-            return Ok(plan(kind, facts, record, manifest, &self.resources.options));
+        let (from, manifest) = match (facts.rewritten_from, manifest) {
+            (Some(from), Some(manifest)) if facts.is_tiered => (from, manifest),
+            (_, manifest) => return Ok(plan(kind, facts, record, manifest.as_deref(), options)),
         };
+        // The objects that the disk may replace move to the first level.
+        let local_start = facts.offsets.local_start;
+        while let Some(page) = manifest.pages.pop_if(|it| it.end > local_start) {
+            let mut objects =
+                manifest::load_page(&context.store, manifest.partition, &page).await?;
+            objects.append(&mut manifest.objects);
+            manifest.objects = objects;
+        }
         let epochs = self.partition.log().epochs_below(from);
         let plan = plan_replacement(from, facts, record, manifest, &epochs);
         let (plan, end) = (plan.filter(|_| facts.mode == UploadMode::On), record.end);

@@ -39,6 +39,7 @@ use job::{Job, JobOutcome, Resources};
 pub use options::UploadOptions;
 use parking_lot::Mutex;
 pub use plan::UploadMode;
+pub(crate) use plan::rewritten_from;
 use plan::{JobKind, LogFacts};
 use schedule::Schedule;
 pub use schedule::UploadDelay;

@@ -52,8 +52,7 @@ pub(super) struct LogFacts {
     /// The log does not continue the remote log: it lacks tombstones or markers after the remote end,
     /// or has another leader epoch before it.
     pub has_diverged: bool,
-    /// The log has records below the remote end that were appended after the upload (replication rule
-    /// continue-store), and still has some of them on its disk. The first of them has this offset.
+    /// See [`rewritten_from`].
     pub rewritten_from: Option<Offset>,
     /// See [`Log::purged_end`].
     pub purged_end: Offset,
@@ -83,7 +82,7 @@ impl LogFacts {
             is_compacted: config.cleanup_policy.compact,
             local_retention_waits: is_tiered && log.local_retention_waits(),
             has_diverged: purged_end > next || epochs.is_some_and(|it| it.0 != it.1),
-            rewritten_from: rewritten_from(log, record, &offsets),
+            rewritten_from: rewritten_from(log, record),
             purged_end,
             uploaded_bytes: log
                 .bytes_from(offsets.local_start)
@@ -120,7 +119,10 @@ impl LogFacts {
     }
 }
 
-fn rewritten_from(log: &Log, record: &RemoteLog, offsets: &LogOffsets) -> Option<Offset> {
+/// The first record below the remote end that was appended after the upload, if the disk still has any
+/// of those (replication rule continue-store).
+pub(crate) fn rewritten_from(log: &Log, record: &RemoteLog) -> Option<Offset> {
+    let offsets = log.offsets();
     let (end, uploader) = (record.end.min(offsets.log_end), record.uploader_epoch()?);
     if end <= offsets.local_start.max(record.log_start) || epoch_before(log, end)? <= uploader {
         return None;
