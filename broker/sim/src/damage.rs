@@ -21,6 +21,7 @@ use rand::{Rng as _, SeedableRng as _};
 use tokio::time::{Instant, sleep};
 
 use super::CONVERGENCE_TIMEOUT;
+use super::batches::read_batches;
 use super::cluster::{Cluster, read_all};
 use super::fault_sequences::FaultSequence;
 use super::machine::{DATA_DIR, Machine};
@@ -342,7 +343,15 @@ pub(super) async fn wait_until_repaired(cluster: &Cluster) -> Result<(), String>
             let partitions = cluster.partitions().into_iter();
             for replica in partitions.filter_map(|(id, _)| node.partitions.get(&id)) {
                 let offsets = replica.offsets();
-                if let Err(why) = read_all(&replica, offsets.log_start, offsets.high_watermark) {
+                let (from, end) = (offsets.log_start, offsets.high_watermark);
+                // The clients of coordinators write other records.
+                let problem = if cluster.env.scenario.coordinators.is_some() {
+                    let read = read_batches(&replica, from, end);
+                    read.err().map(|why| why.to_string())
+                } else {
+                    read_all(&replica, from, end).err()
+                };
+                if let Some(why) = problem {
                     let (machine, id) = (node.process.machine, replica.id());
                     return Some(format!("node {machine} cannot read {id:?}: {why}"));
                 }

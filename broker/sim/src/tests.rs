@@ -111,6 +111,7 @@ pub(super) fn assert_holds(seed: u64, scenario: ScenarioVersion) -> RunResult {
 fn report(seed: u64, scenario: ScenarioVersion, violation: &str, last_notes: &str) -> String {
     let scenario = scenario(seed);
     let load = match scenario.coordinators {
+        Some(_) if scenario.damage.is_some() => " COORDINATORS=1 DAMAGE=1",
         Some(_) => " COORDINATORS=1",
         None if scenario.has_key_writers => " ABSENCES=1",
         None if scenario.store.is_some() => " STORE=1",
