@@ -3,7 +3,9 @@
 use std::path::Path;
 use std::slice;
 
+use chronik_base::io::disk::Disk as _;
 use chronik_base::io::disk::sim::SimDisk;
+use chronik_base::io::rng::Rng;
 use uuid::Uuid;
 
 use super::data_folders::{LATER, TOO_LONG, propose, start_with_copies, three_and_a_learner};
@@ -12,7 +14,7 @@ use super::{id, start_all, three_voters, wait_until_all_vote};
 use crate::metadata::{ConfigResource, Image, Membership as _, MetadataPlane as _};
 use crate::raft::quorum_recovery::{QuorumRecoveryError, RecoveryPlan};
 use crate::raft::storage::RaftWalStorage;
-use crate::raft::{BootstrapError, LocalNode, RaftError};
+use crate::raft::{BootstrapError, LocalNode, RaftError, bootstrap};
 
 type Stopped = (LocalNode, SimDisk);
 
@@ -111,7 +113,6 @@ async fn lost_voters_with_a_leader_of_their_own_end_for_good_and_their_learner_c
 
 #[tokio::test(start_paused = true)]
 async fn a_lost_voter_is_not_readmitted_with_damaged_metadata() {
-    use chronik_base::io::disk::Disk as _;
     let (cluster, processes) = three_voters().await;
     let stopped = kill_all(processes).await;
     let _survivor = recover(&cluster, &stopped[2], None).await;
@@ -119,6 +120,19 @@ async fn a_lost_voter_is_not_readmitted_with_damaged_metadata() {
     disk.remove_dir_all(dirs().0).expect("no faults");
     let refused = cluster.start(local, disk).await.err();
     assert_eq!(refused, Some(BootstrapError::Excluded));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recovered_node_with_damaged_metadata_does_not_ask_the_lost_voters_for_theirs() {
+    let (cluster, mut processes) = three_voters().await;
+    let local = processes[2].local.clone();
+    processes.remove(2).kill().await;
+    let rng = Rng::seeded(1);
+    for (known_index, is_readmitted) in [(1_000_000_000_005, false), (5, true)] {
+        let asked = bootstrap::recover(&local, known_index, &cluster.peers, &cluster.network, &rng);
+        let answer = tokio::time::timeout(TOO_LONG, asked).await;
+        assert_eq!(answer.is_ok_and(|it| it.is_ok()), is_readmitted);
+    }
 }
 
 #[tokio::test(start_paused = true)]
