@@ -149,7 +149,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.namespace }}/{{ $labels.pod }} does not trust its clock'
-          description: Retention by time is held back, so disks can fill. `chronik cluster status` shows the difference. Set the machine's clock.
+          description: Retention by time is held back, so disks can fill. `chronik cluster status` shows the difference. Set the machine's clock. A single node also doubts a right one for an hour after a long stop.
       - alert: ChronikReplicationLinkDown
         expr: min by (namespace, chronik_cluster, pod, peer) (chronik_replication_links_up{lane="live", peer_is="follower"}) < 1
         for: 5m

@@ -43,6 +43,8 @@ pub enum Capability {
     SignsOfLife,
     TopicRestore,
 
+    /// No node is left whose followers apply retention themselves.
+    LeaderRetention,
     /// The nodes keep out the voters that a quorum recovery has given up.
     QuorumRecovery,
     /// The metadata has the highest schema id, so that no loss in `_schemas` takes it along.
@@ -72,7 +74,9 @@ impl Capability {
             | Self::SchemaRegistry
             | Self::SignsOfLife
             | Self::TopicRestore => ClusterVersion::INTEGRITY,
-            Self::QuorumRecovery | Self::ReservedSchemaIds => ClusterVersion::SELF_HEALING,
+            Self::LeaderRetention | Self::QuorumRecovery | Self::ReservedSchemaIds => {
+                ClusterVersion::SELF_HEALING
+            }
         }
     }
 }

@@ -22,6 +22,8 @@ static POSTPONED: RateLimitedLog = RateLimitedLog::new("postponed background wor
 pub(super) struct Schedule {
     checkpoint: Option<u64>,
     retention: Option<u64>,
+    /// Whether the last check of the retention had no time for expiry. The next is due once there is one.
+    awaits_time: bool,
 }
 
 /// Whether work is due again. If so, notes that it is done now.
@@ -103,8 +105,16 @@ impl LogManager {
         let (retention_is_due, may_checkpoint) = {
             let mut schedule = self.schedule.lock();
             let interval_ms = options.retention_check_interval_ms;
+            let has_time = self.context.clock.expiry_ms().is_some();
+            if schedule.awaits_time && has_time {
+                schedule.retention = None;
+            }
+            let is_due = take_turn(&mut schedule.retention, monotonic_ms, interval_ms);
+            if is_due {
+                schedule.awaits_time = !has_time;
+            }
             (
-                take_turn(&mut schedule.retention, monotonic_ms, interval_ms),
+                is_due,
                 take_turn(
                     &mut schedule.checkpoint,
                     monotonic_ms,

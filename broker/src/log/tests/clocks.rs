@@ -37,6 +37,21 @@ fn records_and_producers_outlast_a_suspension() {
 }
 
 #[test]
+fn a_check_that_a_suspension_has_spoiled_is_repeated_when_that_ends() {
+    let node = Node::start(SimDisk::new());
+    node.manager.set_options(LogManagerOptions {
+        retention_check_interval_ms: u64::MAX,
+        ..manager_options()
+    });
+    let log = filled(&node, small_segments());
+    node.clock.advance(YEAR_MS);
+    for (is_suspended, log_start) in [(true, 0), (false, 60)] {
+        maintain_for_years(&node, is_suspended);
+        assert_eq!(log.offsets().log_start, offset(log_start));
+    }
+}
+
+#[test]
 fn retention_by_size_goes_on_during_a_suspension() {
     let node = Node::start(SimDisk::new());
     let config = LogConfig {

@@ -103,7 +103,7 @@ impl Partition {
         let follower_state = limited.as_ref().unwrap_or(follower_state);
         let mut point = resume_point(&leader_log, follower_state, is_eligible);
         let new_start = leader_log.start_for(follower_state);
-        let needs_refill = (self.log).has_unexpired_records_below(follower_state.local_start);
+        let needs_refill = self.needs_refill(follower_state.local_start);
         if !self.begin_purge_hold(leader, follower, &point, new_start, needs_refill) {
             let has_records = follower_state.flushed_end > follower_state.local_start;
             if has_records && !self.is_log_verified(&mut state) {

@@ -26,12 +26,19 @@ impl Partition {
         }
     }
 
+    /// Whether a follower whose log starts here may have deleted records too early. Once all nodes leave
+    /// retention to the leader, it can only know of a deletion that this log has missed.
+    pub(super) fn needs_refill(&self, follower_start: Offset) -> bool {
+        !self.signals.version.supports(Capability::LeaderRetention)
+            && self.log.has_unexpired_records_below(follower_start)
+    }
+
     /// A member of the ISR that lacks records which have not expired, and that the ISR can spare.
     pub(super) fn follower_to_refill(&self, leader: &LeaderRole) -> Option<NodeId> {
         let isr = &leader.isr;
         let (follower, log_start) = isr.replicas().find_map(|node| {
             let start = isr.log_start(node).filter(|_| isr.is_member(node))?;
-            (self.log.has_unexpired_records_below(start)).then_some((node, start))
+            self.needs_refill(start).then_some((node, start))
         })?;
         let members = isr.replicas().filter(|node| isr.is_member(*node));
         // Below the minimum it would stay eligible, and keep its log. Only a leader that sends

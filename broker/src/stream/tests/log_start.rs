@@ -11,15 +11,26 @@ use crate::stream::replication::{FollowerReplicas as _, LeaderOffsets, SessionId
 /// The records of these tests are from 1970, so this keeps them.
 const CENTURY_MS: u64 = 100 * 365 * 86_400_000;
 
-/// Three nodes with 60 committed records in several segments. Node 0 leads.
+/// Three nodes with 60 committed records in several segments. Node 0 leads. The cluster version is that
+/// of 0.3.
 fn filled(min_insync: usize, retention_ms: u64, retention_bytes: Option<u64>) -> Cluster {
+    let version = ClusterVersion::INTEGRITY;
+    filled_at(version, min_insync, retention_ms, retention_bytes)
+}
+
+fn filled_at(
+    version: ClusterVersion,
+    min_insync: usize,
+    retention_ms: u64,
+    retention_bytes: Option<u64>,
+) -> Cluster {
     let config = LogConfig {
         segment_bytes: 1000,
         retention_ms: Some(retention_ms),
         retention_bytes,
         ..LogConfig::default()
     };
-    let mut cluster = Cluster::with_config(ClusterVersion::NEWEST, 3, min_insync, 1, &config);
+    let mut cluster = Cluster::with_config(version, 3, min_insync, 1, &config);
     cluster.settle();
     for _ in 0..60 {
         cluster.produce(0, Acks::All).expect("it is accepted");
@@ -96,14 +107,14 @@ fn rule_26_a_follower_that_has_deleted_unexpired_records_copies_them_again() {
 }
 
 #[test]
-fn rule_26_no_follower_drops_its_log_for_expired_records_or_below_the_minimum() {
-    let cases = [
-        (2, 1, None),
-        (2, CENTURY_MS, Some(100)),
-        (3, CENTURY_MS, None),
+fn rule_26_no_follower_drops_its_log_for_expired_or_deleted_records_or_below_the_minimum() {
+    let clusters = [
+        filled(2, 1, None),
+        filled(2, CENTURY_MS, Some(100)),
+        filled(3, CENTURY_MS, None),
+        filled_at(ClusterVersion::NEWEST, 2, CENTURY_MS, None),
     ];
-    for (min_insync, retention_ms, retention_bytes) in cases {
-        let mut cluster = filled(min_insync, retention_ms, retention_bytes);
+    for mut cluster in clusters {
         cluster.expire(1, 7);
         cluster.cut(0, 1);
         for _ in 0..20 {
