@@ -72,14 +72,6 @@ impl Log {
         for file in self.wal_files() {
             self.context.wal.retire(&file)?;
         }
-        // Each write has all logs, so a restore of many would take quadratic time.
-        let checkpoints = &self.context.checkpoints;
-        let disk = &*self.context.disk;
-        let keeps_checkpoint =
-            start.offset == Offset::FIRST && checkpoints.save_if_blank(disk, &self.id)?;
-        if !keeps_checkpoint {
-            checkpoints.remove_durably(disk, &self.id)?;
-        }
         let (bases, segments, offsets) = {
             let state = self.state.lock();
             (
@@ -88,6 +80,15 @@ impl Log {
                 state.offsets(),
             )
         };
+        self.remove_indexes_of(&segments)?;
+        // Each write has all logs, so a restore of many would take quadratic time.
+        let checkpoints = &self.context.checkpoints;
+        let disk = &*self.context.disk;
+        let keeps_checkpoint =
+            start.offset == Offset::FIRST && checkpoints.save_if_blank(disk, &self.id)?;
+        if !keeps_checkpoint {
+            checkpoints.remove_durably(disk, &self.id)?;
+        }
         let removed_bytes = total_size(&segments);
         let had_records = removed_bytes > 0 || bases.len() > segments.len();
         self.keep_last_copy(

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use chronik_base::ids::Offset;
-use chronik_base::io::disk::{DiskFile, OpenMode};
+use chronik_base::io::disk::{DiskFile, OpenMode, remove_if_there};
 
 use super::{LocalStart, Log};
 use crate::log::checkpoint::SegmentCheckpoint;
@@ -67,6 +67,7 @@ impl Log {
         // Opened before anything is changed, because there may be no free file descriptor.
         let file = last.file().handle()?;
 
+        self.remove_indexes_of(removed)?;
         // Also an empty segment that begins at `to`: it is removed, and the one before it is active
         // again.
         let is_changed = |segment: &SegmentCheckpoint| segment.end > to || segment.base >= to;
@@ -118,6 +119,20 @@ impl Log {
             reason.name(),
             offsets.high_watermark
         )))
+    }
+
+    /// To be called before these segments leave the checkpoint. If a crash interrupts their removal,
+    /// recovery would take an index for a sign that it has lost the files before them.
+    pub(super) fn remove_indexes_of(&self, segments: &[Segment]) -> Result<(), LogError> {
+        if total_size(segments) == 0 {
+            return Ok(());
+        }
+        let disk = &*self.context.disk;
+        for segment in segments {
+            let path = files::index_path(&self.folder, segment.base());
+            remove_if_there(disk, &path).map_err(LogError::io("removing", &path))?;
+        }
+        files::sync_folder_if_exists(disk, &self.folder)
     }
 
     /// Sets aside what a truncation removes, if no other copy of its `committed` records may be left: the

@@ -264,6 +264,35 @@ fn a_truncation_needs_a_reason_that_holds_and_keeps_what_may_be_the_last_copy() 
     assert_eq!(kept().map(|it| it.1).sum::<u64>(), before);
 }
 
+#[test]
+fn a_crash_within_a_truncation_leaves_nothing_unexplained() {
+    for drops_all in [false, true] {
+        for point in 1.. {
+            let (node, log) = start();
+            for key in 0..30 {
+                put(&node, &log, key, Some(b"v"));
+            }
+            node.manager.checkpoint(true).expect("checkpointed");
+            log.delete_records(offset(9)).expect("deleted");
+            node.maintain();
+            node.disk.crash_at(point);
+            let truncated = if drops_all {
+                let start = LocalStart::at(offset(50));
+                log.truncate_fully_and_start_at(start, TruncationReason::Recopy)
+            } else {
+                log.truncate_to(offset(10), TruncationReason::Recopy)
+            };
+            for seed in 0..3 {
+                let node = Node::start(node.disk.crash(seed));
+                assert_eq!(set_aside(&node.disk, "unexplained"), 0, "point {point}");
+            }
+            if truncated.is_ok() {
+                break;
+            }
+        }
+    }
+}
+
 /// Puts a key, deletes it, or compacts the log.
 fn steps() -> impl Strategy<Value = Vec<Option<(u8, bool)>>> {
     let change = (0..12_u8, prop::bool::weighted(0.8));
@@ -313,7 +342,8 @@ proptest! {
             disk.damage(path, &Damage::Restore(older.clone())).expect("restored");
         }
         let findings = verify(&disk, is_clean);
-        let node = Node::try_start(disk, is_clean).expect("starts");
+        let options = WalOptions { was_clean_shutdown: is_clean, ..wal_options() };
+        let node = Node::start_with(disk, is_clean, options).expect("starts");
         let Some(log) = node.manager.get(&id(1, 0)) else { return Ok(()) };
         log.suspect_offsets(&(Offset::FIRST..log.offsets().log_end));
         log.survey_suspects().expect("surveyed");
