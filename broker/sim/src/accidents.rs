@@ -168,6 +168,11 @@ mod tests {
     }
 
     #[test]
+    fn a_node_starts_although_a_snapshot_hides_the_outcome_of_its_first_settings() {
+        assert_holds(13, Scenario::with_accidents);
+    }
+
+    #[test]
     fn a_leftover_that_displaces_segments_is_found() {
         let bug = PlantedBug::LeftoverEndsLog;
         assert_found_by_pinned_seeds(&[bug], Scenario::with_accidents, &[FINDING_SEED]);

@@ -13,7 +13,7 @@ use chronik_core::metadata::controller::{
 };
 use chronik_core::metadata::{
     Capability, ClusterVersion, DirectoryReport, DiskState, Endpoint, Heartbeat, HeartbeatReply,
-    HeartbeatSink, Membership as _, MetadataPlane as _, Node,
+    HeartbeatSink, Membership as _, MetadataPlane as _, Node, ProposeError,
 };
 use chronik_core::raft::{ProbeDialler, RaftNode};
 use chronik_core::stream::ReplicaManager;
@@ -124,18 +124,30 @@ pub(super) async fn register(
         dir.set_flushed().map_err(failed)?;
         storage.set_flushed();
     }
-    if let Some(command) = initial_settings(
-        &raft.image(),
-        settings.static_broker_config().min_insync_replicas,
-    ) {
-        raft.propose(command).await.map_err(failed)?;
-    }
+    store_initial_settings(raft, settings).await?;
     upgrade::raise_version_if_alone(raft, &settings.config().cluster).await?;
     // After a rollback, an earlier release would leave the file as it is.
     if raft.image().supports(Capability::LastRun) {
         storage.set_last_run(dir, epoch);
     }
     Ok(epoch)
+}
+
+/// Stores the settings that a new cluster takes from its nodes. A node that gets a snapshot meanwhile
+/// does not learn the outcome of its proposal, so it looks at the image again.
+async fn store_initial_settings(raft: &RaftNode, settings: &Settings) -> Result<(), NodeError> {
+    const MAX_RETRIES: u32 = 3;
+    let min_insync = settings.static_broker_config().min_insync_replicas;
+    let mut retries = 0;
+    while let Some(command) = initial_settings(&raft.image(), min_insync) {
+        match raft.propose(command).await {
+            Err(ProposeError::TimedOut | ProposeError::LeaderChanged) if retries < MAX_RETRIES => {
+                retries += 1;
+            }
+            outcome => return outcome.map(drop).map_err(failed),
+        }
+    }
+    Ok(())
 }
 
 /// What this node knows about its disks.
