@@ -58,8 +58,14 @@ fn return_from_old_copies(replicas: &[usize]) {
     write(&cluster, 50..200);
     for &id in replicas {
         cluster[id].kill();
-        fs::remove_dir_all(cluster[id].data_dir()).unwrap();
-        copy_dir(&copies.path().join(id.to_string()), cluster[id].data_dir());
+        let (copy, data_dir) = (copies.path().join(id.to_string()), cluster[id].data_dir());
+        // With old metadata the node may exit once, which other tests cover.
+        fs::remove_dir_all(copy.join("wal/__meta")).unwrap();
+        for name in ["wal/__meta", "metadata-end"] {
+            copy_dir(&data_dir.join(name), &copy.join(name));
+        }
+        fs::remove_dir_all(data_dir).unwrap();
+        copy_dir(&copy, data_dir);
     }
     cluster.start_all();
 
