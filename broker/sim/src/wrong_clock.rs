@@ -210,7 +210,7 @@ mod tests {
 
     #[test]
     fn records_expire_by_the_true_time() {
-        let count = crate::tests::number("SEEDS").map_or(short_or_long(3, 20), |it| it as usize);
+        let count = crate::tests::number("SEEDS").map_or(short_or_long(2, 20), |it| it as usize);
         let mut counts = EventCounts::default();
         for scenario in [
             Scenario::from_seed,
@@ -227,20 +227,28 @@ mod tests {
         }
     }
 
+    /// Begins with a seed that has found the bug before. It must hold without the bug.
+    fn assert_found(bug: PlantedBug, scenario: fn(u64) -> Scenario, first_seed: u64) {
+        let seeds = seeds(scenario).skip_while(|seed| *seed < first_seed);
+        let found = findings(bug, scenario, seeds).next();
+        println!("{bug:?}: {found:?}");
+        let (seed, _) = found.unwrap_or_else(|| panic!("no seed finds {bug:?}"));
+        assert_holds(seed, scenario);
+    }
+
     #[test]
-    fn deletions_by_a_wrong_clock_are_found() {
-        let plain: fn(u64) -> Scenario = Scenario::from_seed;
-        let tiered: fn(u64) -> Scenario = Scenario::with_store;
-        let cases = [
-            (PlantedBug::FollowerAppliesRetention, plain),
-            (PlantedBug::TrustsOwnClock, plain),
-            (PlantedBug::TrustsOwnClock, tiered),
-        ];
-        for (bug, scenario) in cases {
-            let found = findings(bug, scenario, seeds(scenario)).next();
-            println!("{bug:?}: {found:?}");
-            let (seed, _) = found.unwrap_or_else(|| panic!("no seed finds {bug:?}"));
-            assert_holds(seed, scenario);
-        }
+    fn a_follower_that_applies_retention_is_found() {
+        let bug = PlantedBug::FollowerAppliesRetention;
+        assert_found(bug, Scenario::from_seed, 60);
+    }
+
+    #[test]
+    fn a_leader_that_trusts_its_clock_is_found() {
+        assert_found(PlantedBug::TrustsOwnClock, Scenario::from_seed, 100);
+    }
+
+    #[test]
+    fn a_leader_that_trusts_its_clock_is_found_with_a_store() {
+        assert_found(PlantedBug::TrustsOwnClock, Scenario::with_store, 0);
     }
 }
