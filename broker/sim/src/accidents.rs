@@ -24,7 +24,9 @@ use super::nemesis::Nemesis;
 use super::scenario::{CleanupPolicy, Scenario};
 use super::trace::note;
 
-const MAX_MS_BETWEEN_PASSES: u64 = 4_000;
+/// Compaction waits for a checkpoint, which comes every five seconds.
+const MAX_MS_BETWEEN_PASSES: u64 = 9_000;
+const MIN_FAULT_PERIOD_MS: u64 = 20_000;
 
 impl Scenario {
     pub(super) fn with_accidents(seed: u64) -> Self {
@@ -35,6 +37,7 @@ impl Scenario {
         } else {
             DamagePlan::TwoMoments(rng.random_range(0..scenario.nodes))
         });
+        scenario.fault_period_ms = scenario.fault_period_ms.max(MIN_FAULT_PERIOD_MS);
         // Compaction removes the most files.
         let topic = &mut scenario.topics[0];
         (topic.cleanup, topic.segment_ms) = (CleanupPolicy::Compaction, Some(400));
@@ -90,6 +93,15 @@ impl Moment {
 impl Nemesis {
     /// Copies directories while their nodes run, ends the nodes some time later, and copies them again.
     pub(super) async fn move_directories(&self, plan: DamagePlan) {
+        // One at a time, or the nodes would hardly run between the passes.
+        let was_moving = std::mem::replace(&mut self.damage.lock().is_moving, true);
+        if !was_moving {
+            self.copy_twice(plan).await;
+            self.damage.lock().is_moving = false;
+        }
+    }
+
+    async fn copy_twice(&self, plan: DamagePlan) {
         let cluster = &*self.cluster;
         let machines = match plan {
             DamagePlan::TwoMoments(id) => std::slice::from_ref(&cluster.machines[id as usize]),

@@ -58,6 +58,8 @@ pub(super) struct DamageState {
     older_copy: Option<DiskCopy>,
     /// The topic ids in that copy, see [`topic_ids`].
     older_topics: BTreeMap<PathBuf, Vec<u8>>,
+    /// Whether data directories are being copied.
+    pub(super) is_moving: bool,
     /// Whether the faults have ended.
     pub(super) is_over: bool,
 }

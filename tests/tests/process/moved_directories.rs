@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::ErrorKind;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use chronik_tests::{Cluster, Node, run_chronik, wait_until};
@@ -45,16 +46,20 @@ fn set_topic(node: &Node, setting: &str) {
         .expect_success();
 }
 
-/// Writes each key twice, into several segments. Returns the first passes, and has some of the segments
-/// merged after them.
+fn produce_keys(node: &Node, keys: Range<usize>) {
+    let lines: Vec<_> = keys.map(|key| format!("{key}:{key}")).collect();
+    let produce = ["produce", "t", "--key-separator", ":"];
+    node.run_with_input(&produce, &lines.join("\n"))
+        .expect_success();
+}
+
+/// Writes half of the keys twice, into several segments, and returns the first passes. After those the
+/// segments are merged, and the other keys follow them.
 fn merge_segments_after_first_pass(nodes: &[&Node]) -> Vec<TempDir> {
     nodes[0].create_topic("t", 1, nodes.len() as i32);
     set_topic(nodes[0], "segment.ms=1");
     for round in 0..10 {
-        let keys = round % 5 * KEYS / 5..(round % 5 + 1) * KEYS / 5;
-        let lines: String = keys.map(|key| format!("{key}:{key}\n")).collect();
-        let produce = ["produce", "t", "--key-separator", ":"];
-        nodes[0].run_with_input(&produce, &lines).expect_success();
+        produce_keys(nodes[0], round % 5 * KEYS / 10..(round % 5 + 1) * KEYS / 10);
     }
     let first_passes: Vec<_> = nodes.iter().map(|_| TempDir::new().unwrap()).collect();
     for (node, copy) in nodes.iter().zip(&first_passes) {
@@ -65,9 +70,8 @@ fn merge_segments_after_first_pass(nodes: &[&Node]) -> Vec<TempDir> {
     for node in nodes {
         wait_until("a compaction", || segments(node.data_dir()).len() <= 3);
     }
-    // Intact segments after the leftovers.
-    let produce = ["produce", "t", "--key-separator", ":"];
-    nodes[0].run_with_input(&produce, "0:0\n").expect_success();
+    set_topic(nodes[0], "min.compaction.lag.ms=3600000");
+    produce_keys(nodes[0], KEYS / 2..KEYS);
     first_passes
 }
 
