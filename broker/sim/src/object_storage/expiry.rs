@@ -25,6 +25,15 @@ impl Workload {
             }
             return Err(format!("it does not keep {}", previous.header.id));
         }
+        // The runs have few backups, so one that is not pinned is rarely thinned out.
+        let has_pins = new.header.retention_ms.is_some();
+        if let Some(reason) = self.deleted_last_copy(previous, new)
+            && has_pins
+            && !new.header.pinned.contains(&previous.header.id)
+        {
+            let id = previous.header.id;
+            return Err(format!("it does not pin {id}, although {reason}"));
+        }
         let verified = new.image.backup_check().and_then(|it| it.verified);
         let expired = previous.header.kept.iter().map(|it| it.id);
         for id in expired.filter(|id| !new.header.keeps(*id)) {
@@ -99,10 +108,15 @@ impl Workload {
         if let Some(topic) = old.image.topics().find(|it| !has_later(it.id)) {
             return Some(format!("it has the last copy of {}", topic.name));
         }
+        self.deleted_last_copy(old, &*self.successor(old, new)?)
+    }
+
+    /// Names records that only `old` has, because the `next` backup has deleted them.
+    fn deleted_last_copy(&self, old: &Backup, next: &Backup) -> Option<String> {
+        let bucket = &self.access.bucket;
         // Other rules let an earlier backup expire first, so one that `old` keeps counts as a copy.
         let earlier = old.header.kept.iter().map(|it| it.id);
         let earlier: Vec<_> = earlier.filter_map(|it| bucket.backup(it)).collect();
-        let next = self.successor(old, new)?;
         let is_last_copy = |(partition, log): &(TopicPartition, &RemoteLog)| {
             let deleted_end = next.image.remote_log(partition).map(|it| it.log_start);
             let deleted_end = deleted_end.unwrap_or(log.log_start).min(log.end);
