@@ -39,7 +39,7 @@ pub(super) fn enable_tiering(test: &TestBroker) {
         },
         ..LogConfig::default()
     });
-    test.node.logs.raise_format(4).expect("raised");
+    test.node.logs.raise_format(4);
     test.node.logs.set_has_topic_settings();
     test.node.partitions.set_remote_policy(RemotePolicy {
         may_remove: true,
