@@ -249,6 +249,6 @@ mod tests {
 
     #[test]
     fn a_leader_that_trusts_its_clock_is_found_with_a_store() {
-        assert_found(PlantedBug::TrustsOwnClock, Scenario::with_store, 0);
+        assert_found(PlantedBug::TrustsOwnClock, Scenario::with_store, 93);
     }
 }

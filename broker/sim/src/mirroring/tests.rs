@@ -9,9 +9,9 @@ use crate::scenario::Scenario;
 use crate::tests::{assert_found_by_pinned_seeds, assert_pinned_seeds_do};
 
 /// A seed that finds each of `PlantedBug::OF_MIRRORS`.
-const FINDING_SEEDS: [u64; 8] = [5, 5, 10, 5, 8, 5, 0, 38];
+const FINDING_SEEDS: [u64; 8] = [5, 5, 10, 5, 12, 5, 0, 38];
 /// With these, the seeds above do every kind of work.
-const FURTHER_SEEDS: [u64; 1] = [11];
+const FURTHER_SEEDS: [u64; 2] = [8, 11];
 const KINDS_OF_WORK: [&str; 18] = [
     "promotions",
     "reversals",
