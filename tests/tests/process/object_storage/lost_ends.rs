@@ -42,9 +42,10 @@ fn return_from_old_copies(replicas: &[usize]) {
         cluster.wait_for_partitions(0, topic, "the reassignment", |it| it.replicas == replicas);
     }
     let write = |cluster: &Cluster, numbers: std::ops::Range<usize>| {
+        let records = lines(numbers, LINE_BYTES);
         for topic in TOPICS {
             cluster.wait_until_in_sync(0, topic);
-            cluster[0].produce(topic, &lines(numbers.clone(), LINE_BYTES));
+            cluster[0].produce(topic, &records);
         }
         back_up(&cluster[0]);
     };
