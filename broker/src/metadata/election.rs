@@ -523,6 +523,7 @@ mod tests {
         moving.reassignment = Some(Box::new(Reassignment {
             original: nodes(&[0, 1]),
             target: nodes(&[4]),
+            is_refill: false,
         }));
         let elected = |alive_ids: &'static [i32]| {
             let mut partition = moving.clone();

@@ -147,6 +147,8 @@ pub enum Refused {
     /// Too few of the remaining replicas are in sync.
     #[error("the replicas that would be left are not in sync")]
     NotEnoughInSync,
+    #[error("the reassignment brings back replicas that were lost with most voters")]
+    RefillsLostReplicas,
     /// `CommitRemoteLogs`: another upload was committed since the proposer read the image.
     #[error("the partition has another manifest by now")]
     ManifestChanged,

@@ -314,6 +314,7 @@ fn partition_to(partition: &PartitionRegistration) -> proto::Partition {
             .map(|moving| proto::Reassignment {
                 original: replicas_to(&moving.original),
                 target: replicas_to(&moving.target),
+                is_refill: moving.is_refill,
             }),
     }
 }
@@ -370,5 +371,6 @@ fn reassignment_from(message: &proto::Reassignment) -> Result<Reassignment, Deco
     Ok(Reassignment {
         original: replicas_from(&message.original)?,
         target: replicas_from(&message.target)?,
+        is_refill: message.is_refill,
     })
 }

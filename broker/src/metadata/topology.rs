@@ -106,6 +106,9 @@ pub struct Reassignment {
     pub original: Vec<NodeId>,
     /// The replicas after the reassignment, the preferred leader first.
     pub target: Vec<NodeId>,
+    /// Whether it brings back replicas that a quorum recovery has given up. `original` has only the
+    /// survivors then, so it can't be cancelled.
+    pub is_refill: bool,
 }
 
 /// The mark of a node that is being drained, or that is drained and kept empty.

@@ -90,9 +90,9 @@ impl From<Refused> for ApiError {
             Refused::TopicExists => ErrorCode::TopicAlreadyExists,
             Refused::UnknownTopic | Refused::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
             Refused::PartitionCountChanged => ErrorCode::InvalidPartitions,
-            Refused::InvalidAssignment | Refused::NotEnoughInSync => {
-                ErrorCode::InvalidReplicaAssignment
-            }
+            Refused::InvalidAssignment
+            | Refused::NotEnoughInSync
+            | Refused::RefillsLostReplicas => ErrorCode::InvalidReplicaAssignment,
             Refused::StaleBrokerEpoch => ErrorCode::StaleBrokerEpoch,
             Refused::UnknownNode => ErrorCode::BrokerIdNotRegistered,
             Refused::ElectionNotNeeded => ErrorCode::ElectionNotNeeded,

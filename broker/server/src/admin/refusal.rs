@@ -86,6 +86,10 @@ pub(crate) fn refusal(attempt: &str, why: Refused) -> Status {
             "promote another node first; see: chronik cluster voters promote",
         ),
         Refused::MemberLeaving => (Code::FailedPrecondition, "wait until it is removed"),
+        Refused::RefillsLostReplicas => (
+            Code::FailedPrecondition,
+            "replace or drain the lost nodes, or reassign the partition to other replicas",
+        ),
         Refused::NotEnoughInSync => (
             Code::FailedPrecondition,
             "wait until the replicas are in sync",

@@ -50,10 +50,10 @@ impl State {
             .collect();
         for partition in leaving {
             match self.cancel_reassignment(partition) {
-                // The original replicas are no longer in sync, so the reassignment continues.
-                Ok(()) | Err(Refused::NotEnoughInSync) => {}
+                // The original replicas are no longer in sync, or are lost, so the reassignment continues.
+                Ok(()) | Err(Refused::NotEnoughInSync | Refused::RefillsLostReplicas) => {}
                 Err(why) => unreachable!(
-                    "a reassignment that was just seen is refused only for its ISR: {why}"
+                    "a reassignment that was just seen is refused only for its replicas: {why}"
                 ),
             }
         }

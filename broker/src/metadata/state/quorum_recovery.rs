@@ -184,6 +184,7 @@ impl Survivors {
         partition.reassignment = Some(Box::new(Reassignment {
             original: replicas.filter(survives).filter(has_records).collect(),
             target: partition.target().to_vec(),
+            is_refill: true,
         }));
     }
 }

@@ -82,6 +82,9 @@ impl State {
                 .reassignment
                 .clone()
                 .ok_or(Refused::NoReassignment)?;
+            if moving.is_refill {
+                return Err(Refused::RefillsLostReplicas);
+            }
             if !can_cancel_reassignment(partition, &moving.original, min_insync) {
                 return Err(Refused::NotEnoughInSync);
             }
@@ -109,9 +112,14 @@ fn begin(partition: &mut PartitionRegistration, target: Vec<NodeId>) {
         .copied()
         .filter(|node| !target.contains(node));
     let replicas = target.iter().copied().chain(leaving).collect();
+    let is_refill = moving.as_ref().is_some_and(|moving| moving.is_refill);
     let original = moving.map_or_else(|| partition.replicas.clone(), |moving| moving.original);
     partition.replicas = replicas;
-    partition.reassignment = Some(Box::new(Reassignment { original, target }));
+    partition.reassignment = Some(Box::new(Reassignment {
+        original,
+        target,
+        is_refill,
+    }));
 }
 
 /// Rule 15: all added replicas are in sync, and enough of the target replicas are in sync for

@@ -5,7 +5,7 @@ use uuid::Uuid;
 
 use crate::metadata::testing::{Cluster, ids, node};
 use crate::metadata::{
-    Capability, ClaimState, ClusterVersion, Command, Node, Outcome, PartitionRisk, Refused,
+    Capability, ClaimState, ClusterVersion, Command, Node, Outcome, PartitionRisk, Refused, State,
     VotingRole, generation_at, snapshot,
 };
 
@@ -68,6 +68,21 @@ fn the_survivor_commits_alone_until_the_replacements_have_the_former_replicas() 
     let partition = cluster.partition("t");
     assert_eq!(partition.minimum_isr(2), 2);
     assert_eq!(partition.replicas, ids(&[1, 0, 2]));
+}
+
+#[test]
+fn no_cancellation_leaves_a_partition_with_only_the_surviving_replicas() {
+    let mut cluster = cluster_at(ClusterVersion::NEWEST);
+    cluster.create("t", 1, &[&[0, 1, 2]], 2);
+    recover(&mut cluster);
+    cluster.register(node(2), false);
+    cluster.reassign("t", &[3, 1, 2]);
+    let encoded = snapshot::encode(&cluster.image());
+    cluster.0 = State::new(snapshot::decode(encoded.into()).expect("just encoded"));
+    let cancel = Command::CancelReassignment(vec![cluster.first_partition_of("t")]);
+    let refused = Outcome::Partitions(vec![Err(Refused::RefillsLostReplicas)]);
+    assert_eq!(cluster.apply(cancel), refused);
+    assert_eq!(cluster.partition("t").target(), ids(&[3, 1, 2]));
 }
 
 #[test]

@@ -127,6 +127,7 @@ fn rule_9_replicas_that_are_still_being_filled_do_not_raise_the_minimum() {
     let moving = Reassignment {
         original: ids(&[0]),
         target: ids(&[0, 1, 2]),
+        is_refill: false,
     };
     let moved = PartitionRegistration {
         reassignment: Some(Box::new(moving)),
