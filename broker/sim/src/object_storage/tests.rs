@@ -6,7 +6,7 @@
 use chronik_core::planted_bugs::PlantedBug;
 
 use crate::scenario::Scenario;
-use crate::tests::{assert_found_by_pinned_seeds, assert_pinned_seeds_do};
+use crate::tests::{assert_found_by_pinned_seeds, assert_holds, assert_pinned_seeds_do};
 
 /// A seed that finds each of `PlantedBug::OF_OBJECT_STORAGE`.
 const FINDING_SEEDS: [u64; 6] = [2, 2, 7, 17, 3, 5];
@@ -46,5 +46,6 @@ fn planted_bugs_are_found() {
 #[test]
 fn a_last_copy_of_deleted_records_that_is_thinned_out_is_found() {
     let bug = PlantedBug::LastCopyThinnedOut;
-    assert_found_by_pinned_seeds(&[bug], Scenario::with_store, &[2]);
+    assert_found_by_pinned_seeds(&[bug], Scenario::with_store, &[12]);
+    assert_holds(12, Scenario::with_store);
 }
