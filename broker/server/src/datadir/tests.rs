@@ -111,10 +111,10 @@ fn a_newer_format_is_refused_whatever_else_it_holds() {
         &disk,
         path(),
         IDENTITY_FILE,
-        br#"{"format_version": 6, "anything": []}"#,
+        br#"{"format_version": 7, "anything": []}"#,
     )
     .expect("no faults");
-    let text = "the data directory /srv/data has format 6, written by a newer version; this one reads up to 5";
+    let text = "the data directory /srv/data has format 7, written by a newer version; this one reads up to 6";
     assert_eq!(refusal(open(&disk)), text);
 }
 
