@@ -72,20 +72,22 @@ fn compaction_limit(log: &Log, maintenance: &mut MaintenanceState) -> Option<Off
 /// Makes one pass over a log if enough of it is dirty. Returns whether the pass has left dirty
 /// records, because their keys did not fit into `map_bytes`. Blocks.
 ///
-/// `now_ms` is the time for expiry. Without one, tombstones and markers stay.
+/// `now_ms` is the time for expiry. Without one, tombstones and markers stay. Their delete horizons are
+/// counted from `wall_ms`.
 ///
 /// A log with unreadable records is skipped until it is repaired, so that the other logs are compacted
 /// all the same.
 pub(crate) fn compact_log(
     log: &Log,
     now_ms: Option<i64>,
+    wall_ms: i64,
     map_bytes: u64,
 ) -> Result<bool, LogError> {
     let mut maintenance = log.lock_maintenance();
     if maintenance.is_unreadable {
         return Ok(false);
     }
-    match run(log, &mut maintenance, now_ms, map_bytes) {
+    match run(log, &mut maintenance, now_ms, wall_ms, map_bytes) {
         Err(error) if error.is_unreadable() => {
             tracing::error!(log = %log.name(), %error, "the log has records that cannot be read, and is not compacted until it is repaired");
             log.note_failure(&error);
@@ -100,6 +102,7 @@ fn run(
     log: &Log,
     maintenance: &mut MaintenanceState,
     now_ms: Option<i64>,
+    wall_ms: i64,
     map_bytes: u64,
 ) -> Result<bool, LogError> {
     let config = log.config();
@@ -124,7 +127,6 @@ fn run(
     )?;
     let Some(end) = filled else { return Ok(false) };
     let segments = &plan.segments[..plan.segments.partition_point(|it| it.base() < end)];
-    let wall_ms = log.context().clock.wall_ms().max(now_ms.unwrap_or(0));
     let mut filter = BatchFilter::new(&config, &newest_offsets, &producers, end, now_ms, wall_ms);
     for group in group_segments(segments, config.segment_bytes) {
         if !compact_group(log, maintenance, group, &mut filter, &mut throttle)? {

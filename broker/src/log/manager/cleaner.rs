@@ -102,10 +102,11 @@ impl LogManager {
     pub fn compact_due(&self) -> Result<(), LogError> {
         // Only at first, because a log that could not be compacted is still due.
         let mut may_begin_round = true;
+        let clock = &self.context.clock;
         while let Some((lane, id, map_bytes)) = self.next_compaction(may_begin_round) {
             may_begin_round = false;
             let outcome = match self.get(&id).filter(|log| is_compacted(log)) {
-                Some(log) => compact_log(&log, self.context.clock.expiry_ms(), map_bytes),
+                Some(log) => compact_log(&log, clock.expiry_ms(), clock.wall_ms(), map_bytes),
                 None => Ok(false),
             };
             let is_unfinished = matches!(outcome, Ok(true));

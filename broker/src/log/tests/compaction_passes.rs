@@ -55,7 +55,7 @@ fn compact_in_passes(log: &Log, now_ms: i64, map_bytes: u64) -> usize {
     let mut passes = 0;
     loop {
         let (before, dirty_start) = (read_all(log), log.lock_maintenance().cleaned_end);
-        let is_unfinished = compact_log(log, Some(now_ms), map_bytes).expect("compacted");
+        let is_unfinished = compact_log(log, Some(now_ms), now_ms, map_bytes).expect("compacted");
         passes += 1;
         let cleaned_end = log.lock_maintenance().cleaned_end;
         assert!(cleaned_end > dirty_start, "each pass makes progress");

@@ -359,7 +359,7 @@ pub(super) fn read(
 
 pub(super) fn compact(log: &Log, io_bytes_per_second: Option<u64>) -> Result<(), LogError> {
     log.context().set_compaction_rate(io_bytes_per_second);
-    compact_log(log, Some(START_MS), 1 << 20).map(drop)
+    compact_log(log, Some(START_MS), START_MS, 1 << 20).map(drop)
 }
 
 /// Appends and waits until it is durable and committed.
