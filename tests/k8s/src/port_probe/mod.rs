@@ -215,6 +215,7 @@ async fn probe_raft(args: &ProbeArgs, network: &ProbeNetwork) -> Result<Access, 
         cluster_id: args.cluster.clone(),
         from: Some(from),
         to: None,
+        lineage: Vec::new(),
     };
     let connection = match dial_grpc(args, network).await {
         Ok(connection) => connection,
