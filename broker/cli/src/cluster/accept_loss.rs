@@ -49,6 +49,10 @@ struct Loss {
 
 /// The result for a topic, or for the cluster.
 #[derive(Default, Serialize)]
+#[expect(
+    clippy::struct_field_names,
+    reason = "they are the keys of the JSON output"
+)]
 struct Losses {
     losses: Vec<Loss>,
     left_out: Vec<LeftOut>,

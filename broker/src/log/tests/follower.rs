@@ -352,16 +352,17 @@ fn a_truncation_that_fails_half_way_ends_the_node() {
     };
     let cuts: [(Cut, i64); 2] = [(truncate, 12), (restart, 100)];
     for (cut, end) in cuts {
-        for (operation, path) in [
-            (Operation::Remove, ".index"),
-            (Operation::SyncDir, "topic/0"),
+        // The indexes go first, and the directory is synced, before the log changes.
+        for (operation, path, nth) in [
+            (Operation::Remove, ".log", 1),
+            (Operation::SyncDir, "topic/0", 2),
         ] {
             let node = Node::start(SimDisk::new());
             let log = node.log(small_segments());
             for number in 0..50 {
                 append_flushed(&node, &log, batch(&[&format!("value {number}")]));
             }
-            node.disk.fail(operation, path, 1, ENOSPC);
+            node.disk.fail(operation, path, nth, ENOSPC);
             let why = cut(&log).expect_err("it fails half-way");
             assert!(
                 matches!(why, LogError::Wal(WalError::HalfDone(_))),

@@ -46,7 +46,7 @@ fn the_cluster_version_goes_up_only_as_far_as_every_node_understands() {
     let error = snapshot::decode(snapshot::encode(&cluster.image()).into()).expect_err("too new");
     assert_eq!(
         error.to_string(),
-        "the cluster has version 7, and this release supports up to 5: run a newer release"
+        "the cluster has version 7, and this release supports up to 6: run a newer release"
     );
 }
 
