@@ -252,8 +252,12 @@ fn one_command_brings_a_deleted_topic_back_with_its_offsets() {
     // The record that clears the producers takes one offset.
     let committed = committed.iter().map(|(offset, end)| (*offset, end + 1));
     let committed: Vec<_> = committed.collect();
-    assert_eq!(group_offsets(node, "billing"), committed);
     cluster.wait_until_in_sync(0, "again");
+    // Each partition ends with the control record that clears the state of its producers.
+    let expected: Vec<_> = committed.iter().map(|(at, end)| (*at, end + 1)).collect();
+    wait_until("the commit of those records", || {
+        group_offsets(node, "billing") == expected
+    });
 
     let command = "backup restore orders --as newest --backup latest";
     as_operator(node, command, "").expect_success();
