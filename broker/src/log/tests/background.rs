@@ -215,7 +215,7 @@ fn a_deletion_does_not_wait_for_a_slow_compaction() {
     during_a_slow_compaction(|node, _| {
         node.manager
             .delete(&id(1, 0), RemovalReason::TopicDeleted)
-            .expect("deleted")
+            .expect("deleted");
     });
 }
 
@@ -223,7 +223,7 @@ fn a_deletion_does_not_wait_for_a_slow_compaction() {
 fn a_truncation_does_not_wait_for_a_slow_compaction() {
     during_a_slow_compaction(|_, log| {
         log.truncate_to(offset(59), TruncationReason::Recopy)
-            .expect("cut")
+            .expect("cut");
     });
     during_a_slow_compaction(|_, log| {
         log.truncate_fully_and_start_at(LocalStart::at(offset(100)), TruncationReason::Recopy)

@@ -249,9 +249,6 @@ fn one_command_brings_a_deleted_topic_back_with_its_offsets() {
     let refused = as_operator(node, &command, "");
     assert!(refused.stderr.contains(&file), "{refused:?}");
     run(node, &format!("group reset billing --from-file {file}"));
-    // The record that clears the producers takes one offset.
-    let committed = committed.iter().map(|(offset, end)| (*offset, end + 1));
-    let committed: Vec<_> = committed.collect();
     cluster.wait_until_in_sync(0, "again");
     // Each partition ends with the control record that clears the state of its producers.
     let expected: Vec<_> = committed.iter().map(|(at, end)| (*at, end + 1)).collect();
