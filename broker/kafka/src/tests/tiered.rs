@@ -399,7 +399,11 @@ async fn the_end_of_an_epoch_is_known_after_its_records_have_left_the_disk() {
     test.node.flush();
     let bounds = tiered.partition.log().remote_bounds();
     let end = Offset::new(8);
-    let uploaded = bounds.map(|it| chronik_core::log::RemoteBounds { end, ..it });
+    let uploaded = bounds.map(|it| chronik_core::log::RemoteBounds {
+        end,
+        last_epoch: Some(chronik_base::ids::LeaderEpoch::new(3)),
+        ..it
+    });
     tiered.partition.log().set_remote_bounds(uploaded);
     apply_local_retention(test);
     assert_eq!(tiered.partition.offsets().local_start, end);
