@@ -82,6 +82,7 @@ SIMULATIONS = {
     "coordinators": ("COORDINATORS=1", 0),
     "absences": ("ABSENCES=1", 0),
     "damage": ("DAMAGE=1", 0),
+    "accidents": ("ACCIDENTS=1", 0),
     "store": ("STORE=1", 0),
     "mirrors": ("MIRRORS=1", 8000),
 }
