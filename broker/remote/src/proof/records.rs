@@ -19,7 +19,7 @@ pub(crate) enum RecordReason {
     LeaderLogStart,
     /// The topic is neither tiered nor backed up, so the remote log is dropped.
     UploadsOff { is_backup_enabled: bool },
-    /// A leader that may lack its end can't read the remote log, and uploads its own anew.
+    /// A leader that may be missing its newest records can't read the remote log, so it re-uploads its own.
     LostManifest { is_loss_accepted: bool },
 }
 
@@ -125,9 +125,9 @@ pub(crate) async fn delete_records(
 /// refuses the command while a topic has records that only the store has.
 #[derive(Clone, Copy)]
 pub(crate) enum GivenUp<'a> {
-    /// A restore goes on without this log (`chronik backup skip-lost --whole-partitions`).
+    /// The restore skips this log because its manifest is lost (`chronik backup skip-lost --whole-partitions`).
     LostManifest(&'a RemoteLog),
-    /// The logs are uploaded anew (`chronik backup reset` and `reclaim`).
+    /// All logs are re-uploaded (`chronik backup reset` and `reclaim`).
     Prefix { before: &'a Image, after: &'a Image },
 }
 

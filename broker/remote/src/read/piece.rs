@@ -1,4 +1,4 @@
-//! Reads for the repair of a replica. They bypass the cache: a compacted log may be uploaded anew at any
+//! Reads for the repair of a replica. They bypass the cache: a compacted log may be re-uploaded at any
 //! time, and pieces of two versions could bring a deleted key back.
 
 use std::ops::Range;

@@ -1,7 +1,7 @@
 //! Makes the log of a new leader continue its remote log: after an unclean election or a restore, and
 //! if it has lost its end (rule 8).
 //!
-//! Such a leader serves nobody until its recovery ends here. The steps on the log are those of
+//! Such a leader serves no clients or followers until recovery is done. The log is changed by
 //! [`LogRecovery`]. This module gets their input from the store, and retries for as long as the leader
 //! epoch lasts.
 
@@ -321,7 +321,7 @@ impl Recovery {
                 let (topic, index) = (partition.topic(), partition.index());
                 tracing::warn!(%topic, partition = %index, %error, "the loss is accepted, so the leader keeps its log");
                 if !partition.log().config().tiering.is_tiered {
-                    // This begins a new epoch, in which the log is uploaded anew.
+                    // This starts a new leader epoch, in which the whole log is re-uploaded.
                     let drop = RemoteChange::Drop {
                         previous: attempt.log.remote_log().manifest_object(),
                         log_start: partition.offsets().log_start,

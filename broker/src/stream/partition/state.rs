@@ -111,8 +111,8 @@ impl ReplicaState {
         }
     }
 
-    /// Panics if an invariant is broken, in debug builds. `log` has the present offsets of the log, which
-    /// nobody may be truncating.
+    /// Panics if an invariant is broken, in debug builds. `log` has the present offsets of the log.
+    /// Must not be called during a truncation.
     pub(super) fn validate(&self, node: NodeId, log: &LogOffsets) {
         if !cfg!(debug_assertions) {
             return;
