@@ -32,9 +32,18 @@ impl FakeClock {
         self.dir.path().join("offset")
     }
 
+    /// Lists the processes that have had this clock.
+    fn pids_path(&self) -> PathBuf {
+        self.dir.path().join("pids")
+    }
+
     /// Gives a node this clock.
     pub fn install(&self, node: NodeBuilder) -> NodeBuilder {
         node.command_prefix(&[
+            "sh",
+            "-c",
+            r#"echo $$ >>"$0" && exec "$@""#,
+            &self.pids_path().to_string_lossy(),
             "env",
             &format!("LD_PRELOAD={}", self.library.display()),
             &format!("FAKETIME_TIMESTAMP_FILE={}", self.path().display()),
@@ -49,5 +58,18 @@ impl FakeClock {
         let new = self.dir.path().join("new");
         std::fs::write(&new, format!("{days:+}d\n")).expect("the directory is writable");
         std::fs::rename(new, self.path()).expect("the directory is writable");
+    }
+}
+
+impl Drop for FakeClock {
+    /// libfaketime leaves its shared memory behind when its process is killed.
+    fn drop(&mut self) {
+        let pids = std::fs::read_to_string(self.pids_path()).unwrap_or_default();
+        for pid in pids.lines() {
+            for name in ["faketime_shm", "sem.faketime_sem"] {
+                // A process that has stopped has removed it.
+                drop(std::fs::remove_file(format!("/dev/shm/{name}_{pid}")));
+            }
+        }
     }
 }
