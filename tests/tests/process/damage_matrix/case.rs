@@ -10,6 +10,7 @@ pub(super) enum Target {
     Index,
     TransactionIndex,
     ProducerSnapshot,
+    /// Or the `local-start` of a tiered topic.
     PartitionJson,
     PartitionDir,
     LogCheckpoint,
@@ -40,6 +41,13 @@ impl Target {
         Self::CleanShutdown,
         Self::DataDir,
     ];
+
+    pub(super) fn needs_sealed_segment(self) -> bool {
+        matches!(
+            self,
+            Self::SealedSegment | Self::Index | Self::TransactionIndex
+        )
+    }
 
     /// The kinds take turns, so that the first seeds have each. The turns shift, because the
     /// parity of a seed decides `min.insync.replicas`.
@@ -93,22 +101,36 @@ pub(super) enum Moment {
 }
 
 /// Each topic has one partition.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Topic {
     /// It has the transactions.
     Plain,
+    /// Only with a store. It has the transactions too.
+    Tiered,
     Compacted,
     GroupOffsets,
     TransactionState,
 }
 
 impl Topic {
-    pub(super) const ALL: [Self; 4] = [
+    /// Those that every case has.
+    const UNTIERED: [Self; 4] = [
         Self::Plain,
         Self::Compacted,
         Self::GroupOffsets,
         Self::TransactionState,
     ];
+}
+
+/// Whose clock is wrong, and from when on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ClockOf {
+    /// From the damage on.
+    Victim,
+    /// Likewise.
+    OtherNode,
+    /// The first leader of the plain topic, from the start. It stamps the records with its time.
+    FirstLeader,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -122,6 +144,9 @@ pub(super) struct Case {
     pub topic: Topic,
     /// Whether an older copy is taken after a clean shutdown, or from a running node.
     pub copies_when_stopped: bool,
+    pub has_store: bool,
+    /// With the days by which it is ahead; negative if it is behind.
+    pub wrong_clock: Option<(ClockOf, i32)>,
 }
 
 impl Case {
@@ -151,11 +176,13 @@ impl Case {
         };
         // The internal topics have too little for these files.
         let topics = match target {
-            Target::TransactionIndex => &Topic::ALL[..1],
-            Target::SealedSegment | Target::Index | Target::ProducerSnapshot => &Topic::ALL[..2],
-            _ => &Topic::ALL,
+            Target::TransactionIndex => &Topic::UNTIERED[..1],
+            Target::SealedSegment | Target::Index | Target::ProducerSnapshot => {
+                &Topic::UNTIERED[..2]
+            }
+            _ => &Topic::UNTIERED,
         };
-        Self {
+        let mut case = Self {
             seed,
             target,
             harm: one_of(rng, harms),
@@ -163,7 +190,13 @@ impl Case {
             moment,
             topic: one_of(rng, topics),
             copies_when_stopped: rng.below(2) == 0 || target == Target::CleanShutdown,
+            has_store: rng.below(3) == 0,
+            wrong_clock: (rng.below(2) == 0).then(|| draw_wrong_clock(rng)),
+        };
+        if case.has_store && rng.below(2) == 0 {
+            case.topic = Topic::Tiered;
         }
+        case
     }
 
     /// The same case with a bad block, if its target is a file that exists at its moment.
@@ -178,6 +211,37 @@ impl Case {
     }
 }
 
+fn draw_wrong_clock(rng: &mut SeededRng) -> (ClockOf, i32) {
+    let whose = one_of(
+        rng,
+        &[ClockOf::Victim, ClockOf::OtherNode, ClockOf::FirstLeader],
+    );
+    let days = 1 + rng.below(365) as i32;
+    (whose, one_of(rng, &[days, -days]))
+}
+
 pub(super) fn one_of<T: Clone>(rng: &mut SeededRng, choices: &[T]) -> T {
     choices[rng.below(choices.len())].clone()
+}
+
+#[test]
+fn the_default_cases_have_stores_and_each_kind_of_wrong_clock() {
+    let seeds = 0..Target::ALL.len() as u64;
+    let cases = seeds.map(|seed| Case::draw(seed, &mut SeededRng::new(seed)));
+    let cases: Vec<Case> = cases.collect();
+    for wanted in [(false, false), (false, true), (true, false), (true, true)] {
+        let is_wanted = |it: &Case| (it.has_store, it.wrong_clock.is_some()) == wanted;
+        assert!(cases.iter().any(is_wanted), "store and clock: {wanted:?}");
+    }
+    assert!(cases.iter().any(|it| it.topic == Topic::Tiered));
+    assert!(
+        cases
+            .iter()
+            .any(|it| it.has_store && it.topic != Topic::Tiered)
+    );
+    let clocks = || cases.iter().filter_map(|it| it.wrong_clock);
+    for whose in [ClockOf::Victim, ClockOf::OtherNode, ClockOf::FirstLeader] {
+        assert!(clocks().any(|it| it.0 == whose), "{whose:?}");
+    }
+    assert!(clocks().any(|it| it.1 > 0) && clocks().any(|it| it.1 < 0));
 }

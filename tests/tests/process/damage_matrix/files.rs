@@ -6,15 +6,16 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use chronik_base::record::batch::{BatchHeader, HEADER_BYTES};
-use chronik_tests::SeededRng;
 use chronik_tests::volume::Volume;
+use chronik_tests::{Node, SeededRng};
 use tempfile::TempDir;
 
 use super::case::{Case, Harm, Target, one_of};
 use super::supervised::{NODES, Supervised};
 
 const BLOCK_BYTES: usize = 4096;
-/// How often a node is halted to find it with the target, which compaction can remove for a while.
+/// How often a node is halted to find it with the target, which compaction or local retention can
+/// remove for a while.
 pub(super) const ATTEMPTS: usize = 5;
 
 /// The file or directory that has the target, relative to the data directory.
@@ -44,6 +45,23 @@ pub(super) fn files_ending_with(dir: &Path, end: &str) -> Vec<PathBuf> {
     paths
 }
 
+pub(super) fn segments(node: &Node, topic: &str) -> Vec<PathBuf> {
+    files_ending_with(
+        &node.data_dir().join(place(Target::PartitionDir, topic)),
+        ".log",
+    )
+}
+
+/// Waits until each node has only later segments of a topic.
+pub(super) fn wait_until_first_segment_is_gone(cluster: &mut Supervised, topic: &str) {
+    for id in 0..NODES {
+        cluster.wait_for(|nodes| match segments(&nodes[id], topic).first() {
+            Some(path) if !path.ends_with("00000000000000000000.log") => Ok(()),
+            first => Err(format!("{topic} still begins with {first:?} on node {id}")),
+        });
+    }
+}
+
 /// What could be damaged. Files with nothing but zeros are left out.
 fn candidates(data_dir: &Path, target: Target, topic: &str) -> Vec<PathBuf> {
     let place = data_dir.join(place(target, topic));
@@ -64,7 +82,7 @@ fn candidates(data_dir: &Path, target: Target, topic: &str) -> Vec<PathBuf> {
         Target::Index => files(".index"),
         Target::TransactionIndex => files(".txnindex"),
         Target::ProducerSnapshot | Target::RaftSnapshot => files(".snapshot"),
-        Target::PartitionJson => files("partition.json"),
+        Target::PartitionJson => [files("partition.json"), files("local-start")].concat(),
         Target::Journal => [files(".journal"), files(".journal"), files("progress")].concat(),
         Target::RaftLog => files(".log"),
         _ => vec![place],

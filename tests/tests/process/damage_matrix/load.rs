@@ -11,14 +11,15 @@ use rdkafka::message::Message;
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
 use rdkafka::{Offset, TopicPartitionList};
 
-use super::case::Topic;
+use super::case::{Case, ClockOf, Topic};
 use super::supervised::{NODES, Supervised};
 
 /// How long a client's call blocks before the nodes are looked after again.
-const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Ten records of this size fill more than a segment.
 const LARGE_VALUE_BYTES: usize = 120_000;
 const KEYS: usize = 12;
+const COMPACT: &str = "cleanup.policy=compact";
 
 /// Clients that notice a new leader soon.
 const CLIENT_SETTINGS: [(&str, &str); 4] = [
@@ -51,6 +52,18 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
+    /// Creates the topic.
+    fn create(cluster: &Supervised, topic: String, settings: &[&str]) -> Self {
+        let mut create = vec!["topic", "create", &topic, "-p", "1", "-r", "3"];
+        create.extend(settings.iter().flat_map(|setting| ["--config", setting]));
+        cluster.nodes[0].run(&create).expect_success();
+        Self {
+            topic,
+            is_compacted: settings.contains(&COMPACT),
+            records: BTreeMap::new(),
+        }
+    }
+
     /// Checks a record that was read.
     pub(super) fn check(
         &self,
@@ -122,10 +135,8 @@ impl Ledger {
         self.records.insert(offset, written);
     }
 
-    /// Reads the topic like a consumer that checks no checksums. Errors may delay it, but it must
-    /// never get a wrong record, or skip one.
-    fn consume(&self, cluster: &mut Supervised, only_committed: bool) {
-        let topic = &self.topic;
+    /// Starts a consumer that checks no checksums.
+    fn start_consumer(&self, cluster: &Supervised, only_committed: bool) -> BaseConsumer {
         let isolation = if only_committed {
             "read_committed"
         } else {
@@ -140,8 +151,14 @@ impl Ledger {
             ("fetch.error.backoff.ms", "100"),
         ];
         let consumer = create_consumer(cluster, "readers", &settings);
-        let from_start = partition_at(topic, Offset::Offset(0));
+        let from_start = partition_at(&self.topic, Offset::Offset(0));
         consumer.assign(&from_start).expect("it is valid");
+        consumer
+    }
+
+    /// Reads the topic. Errors may delay the consumer, but it must never get a wrong record, or skip one.
+    fn consume(&self, cluster: &mut Supervised, consumer: &BaseConsumer, only_committed: bool) {
+        let topic = &self.topic;
         let visible: BTreeSet<i64> = self.visible(only_committed).map(|it| *it.0).collect();
         let mut missing: BTreeSet<i64> = self.required(only_committed).collect();
         let mut last_error = None;
@@ -209,8 +226,10 @@ fn small_value(rng: &mut SeededRng) -> Vec<u8> {
 }
 
 pub(super) struct Load {
-    plain: Ledger,
-    compacted: Ledger,
+    seed: u64,
+    ledgers: BTreeMap<Topic, Ledger>,
+    /// The topic of `write_probe`.
+    probe: Option<String>,
     producer: FutureProducer,
     transactional: FutureProducer,
     group: BaseConsumer,
@@ -219,21 +238,31 @@ pub(super) struct Load {
 }
 
 impl Load {
-    pub(super) fn create(cluster: &mut Supervised, seed: u64) -> Self {
-        let create_topic = |name: &str, policy: &str| {
-            let topic = format!("{name}-{seed}");
-            let create = ["topic", "create", &topic, "--partitions", "1"];
-            let cleanup = format!("cleanup.policy={policy}");
-            let options = ["--replication-factor", "3", "--config", &cleanup];
-            cluster.nodes[0]
-                .run(&[&create[..], &options].concat())
-                .expect_success();
-            Ledger {
-                topic,
-                is_compacted: policy == "compact",
-                records: BTreeMap::new(),
-            }
+    pub(super) fn create(cluster: &mut Supervised, case: Case) -> Self {
+        let seed = case.seed;
+        let mut ledgers = BTreeMap::new();
+        let mut create_topic = |topic: Topic, settings: &[&str]| {
+            let name = format!("{topic:?}-{seed}").to_lowercase();
+            ledgers.insert(topic, Ledger::create(cluster, name, settings));
         };
+        let timestamps = match case.wrong_clock {
+            Some((ClockOf::FirstLeader, _)) => "message.timestamp.type=LogAppendTime",
+            _ => "message.timestamp.type=CreateTime",
+        };
+        create_topic(Topic::Plain, &[timestamps]);
+        create_topic(Topic::Compacted, &[COMPACT]);
+        if case.has_store {
+            // With only the active segment left, an older copy ends before the other replicas begin.
+            let local = if case.target.needs_sealed_segment() {
+                "local.retention.bytes=1048576"
+            } else {
+                "local.retention.bytes=1"
+            };
+            create_topic(
+                Topic::Tiered,
+                &["remote.storage.enable=true", local, timestamps],
+            );
+        }
         let id = format!("case-{seed}");
         let settings = [&CLIENT_SETTINGS[..], &[("linger.ms", "0")]].concat();
         let transactions = [
@@ -241,8 +270,9 @@ impl Load {
             ("transaction.timeout.ms", "600000"),
         ];
         let load = Self {
-            plain: create_topic("plain", "delete"),
-            compacted: create_topic("compacted", "compact"),
+            seed,
+            ledgers,
+            probe: None,
             producer: create_producer(&cluster.nodes, &settings),
             transactional: create_producer(
                 &cluster.nodes,
@@ -256,28 +286,45 @@ impl Load {
         load
     }
 
+    pub(super) fn topics(&self) -> impl Iterator<Item = Topic> {
+        let own = self.ledgers.keys().copied();
+        own.chain([Topic::GroupOffsets, Topic::TransactionState])
+    }
+
     pub(super) fn topic_name(&self, topic: Topic) -> String {
         match topic {
-            Topic::Plain => self.plain.topic.as_str(),
-            Topic::Compacted => &self.compacted.topic,
             Topic::GroupOffsets => "__consumer_offsets",
             Topic::TransactionState => "__transaction_state",
+            _ => &self.ledgers[&topic].topic,
         }
         .to_owned()
     }
 
     pub(super) fn ledger(&self, topic: Topic) -> Option<&Ledger> {
-        match topic {
-            Topic::Plain => Some(&self.plain),
-            Topic::Compacted => Some(&self.compacted),
-            Topic::GroupOffsets | Topic::TransactionState => None,
-        }
+        self.ledgers.get(&topic)
+    }
+
+    /// The size of all values that compaction has to keep.
+    pub(super) fn required_bytes(&self) -> usize {
+        let ledgers = self.ledgers.values();
+        let records = ledgers.flat_map(|it| it.required(false).map(|offset| &it.records[&offset]));
+        records.map(|it| it.value.len()).sum()
+    }
+
+    /// Writes to a new topic whose segment goes by its size, so it shows when retention has run.
+    /// Returns its name.
+    pub(super) fn write_probe(&mut self, cluster: &mut Supervised) -> String {
+        let name = format!("probe-{}", self.seed);
+        let mut ledger = Ledger::create(cluster, name.clone(), &["retention.bytes=0"]);
+        ledger.write(cluster, &self.producer, vec![1], Outcome::Committed);
+        self.probe = Some(ledger.topic);
+        name
     }
 
     /// Writes more than a segment to each topic, ends transactions in both ways, and commits an offset.
     pub(super) fn write_history(&mut self, cluster: &mut Supervised, rng: &mut SeededRng) {
         for round in 0..10 {
-            for ledger in [&mut self.plain, &mut self.compacted] {
+            for ledger in self.ledgers.values_mut() {
                 let value = rng.bytes(LARGE_VALUE_BYTES / 100).repeat(100);
                 ledger.write(cluster, &self.producer, value, Outcome::Committed);
             }
@@ -287,8 +334,9 @@ impl Load {
                 self.end_transaction(cluster, round == 3);
             }
         }
-        self.group_offset = self.plain.records.len() as i64;
-        let offsets = partition_at(&self.plain.topic, Offset::Offset(self.group_offset));
+        let plain = &self.ledgers[&Topic::Plain];
+        self.group_offset = plain.records.len() as i64;
+        let offsets = partition_at(&plain.topic, Offset::Offset(self.group_offset));
         cluster.wait_for(|_| {
             let committed = self.group.commit(&offsets, CommitMode::Sync);
             committed.map_err(|why| format!("committing an offset: {why}"))
@@ -296,7 +344,7 @@ impl Load {
     }
 
     pub(super) fn write_a_little(&mut self, cluster: &mut Supervised, rng: &mut SeededRng) {
-        for ledger in [&mut self.plain, &mut self.compacted] {
+        for ledger in self.ledgers.values_mut() {
             ledger.write(
                 cluster,
                 &self.producer,
@@ -309,8 +357,9 @@ impl Load {
     pub(super) fn leave_transaction_open(&mut self, cluster: &mut Supervised, rng: &mut SeededRng) {
         let producer = &self.transactional;
         producer.begin_transaction().expect("none is open");
-        self.plain
-            .write(cluster, producer, small_value(rng), Outcome::Open);
+        for ledger in self.ledgers.values_mut().filter(|it| !it.is_compacted) {
+            ledger.write(cluster, producer, small_value(rng), Outcome::Open);
+        }
         self.write_a_little(cluster, rng);
     }
 
@@ -331,21 +380,32 @@ impl Load {
             });
             Outcome::Aborted
         };
-        let records = self.plain.records.values_mut();
+        let ledgers = self.ledgers.values_mut();
+        let records = ledgers.flat_map(|it| it.records.values_mut());
         for record in records.filter(|it| it.outcome == Outcome::Open) {
             record.outcome = outcome;
         }
     }
 
     pub(super) fn check_records(&self, cluster: &mut Supervised) {
-        self.plain.consume(cluster, false);
-        self.plain.consume(cluster, true);
-        self.compacted.consume(cluster, false);
+        let all = self.ledgers.values().map(|it| (it, false));
+        let transactional = self.ledgers.values().filter(|it| !it.is_compacted);
+        // A consumer takes longer to start and to close than to read, so all do that at once.
+        let consumers: Vec<_> = all
+            .chain(transactional.map(|it| (it, true)))
+            .map(|(it, committed)| (it, it.start_consumer(cluster, committed), committed))
+            .collect();
+        std::thread::scope(|scope| {
+            for (ledger, consumer, only_committed) in consumers {
+                ledger.consume(cluster, &consumer, only_committed);
+                scope.spawn(|| drop(consumer));
+            }
+        });
     }
 
     pub(super) fn check_group_offset(&self, cluster: &mut Supervised) {
         let committed = cluster.wait_for(|_| {
-            let asked = partition_at(&self.plain.topic, Offset::Invalid);
+            let asked = partition_at(&self.topic_name(Topic::Plain), Offset::Invalid);
             let answer = self.group.committed_offsets(asked, CALL_TIMEOUT);
             let offset = answer.and_then(|list| {
                 let partition = &list.elements()[0];
@@ -376,13 +436,14 @@ impl Load {
     }
 
     pub(super) fn wait_until_in_sync(&self, cluster: &mut Supervised) {
-        for topic in Topic::ALL {
+        for topic in self.topics() {
             self.leader(cluster, &self.topic_name(topic));
         }
     }
 
     pub(super) fn delete_topics(self, cluster: &Supervised) {
-        let topics = [self.plain.topic.clone(), self.compacted.topic.clone()];
+        let topics = self.ledgers.values().map(|it| &it.topic);
+        let topics: Vec<String> = topics.chain(&self.probe).cloned().collect();
         // A producer would create them again.
         drop(self);
         for topic in topics {

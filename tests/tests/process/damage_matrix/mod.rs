@@ -5,24 +5,30 @@
 //! case by default, and `CHRONIK_LONG` runs 1,000 cases. Read errors need volumes, and have seeds of
 //! their own: 2, or 140.
 //!
+//! The seed also gives a third of the cases an object store, and half a node with a wrong clock.
+//!
 //! - `CHRONIK_SEED`: only this case
 //! - `CHRONIK_FIRST_SEED`, `CHRONIK_CASES`: other cases
 //! - `CHRONIK_TARGET`: all cases damage this kind of file, such as `Journal`, or `Nothing`
 
 mod case;
+mod clocks;
 mod files;
 mod load;
 mod replicas;
+mod store;
 mod supervised;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::PathBuf;
 use std::time::Instant;
 
 use chronik_base::testing::short_or_long;
 use chronik_tests::volume::Volume;
 use chronik_tests::{SeededRng, env_number};
 
-use self::case::{Case, Moment, Role, Target, Topic};
+use self::case::{Case, ClockOf, Moment, Role, Target, Topic};
+use self::clocks::WrongClock;
 use self::files::OlderCopies;
 use self::load::Load;
 use self::supervised::{NODES, Supervised};
@@ -59,11 +65,14 @@ fn run_cases(min_insync: u64, has_bad_blocks: bool) {
         };
         first..first + env_number("CHRONIK_CASES", count)
     };
-    let seeds: Vec<u64> = seeds
+    let (with_store, without): (Vec<_>, Vec<_>) = seeds
         .filter(|seed| has_bad_blocks || 1 + seed % 2 == min_insync)
-        .collect();
+        .partition(|&seed| Case::draw(seed, &mut SeededRng::new(seed)).has_store);
     let mut failures = Vec::new();
-    for seeds in seeds.chunks(CASES_PER_CLUSTER) {
+    for seeds in [&with_store, &without]
+        .into_iter()
+        .flat_map(|it| it.chunks(CASES_PER_CLUSTER))
+    {
         let mut reusable = None;
         for &seed in seeds {
             let mut rng = SeededRng::new(seed);
@@ -79,7 +88,7 @@ fn run_cases(min_insync: u64, has_bad_blocks: bool) {
                 let volumes = (0..count)
                     .map(|_| Volume::new("ext4"))
                     .collect::<Option<_>>()?;
-                Some(Supervised::start(min_insync, volumes))
+                Some(Supervised::start(min_insync, case.has_store, volumes))
             });
             let Some(mut cluster) = cluster else { return };
             let started = Instant::now();
@@ -101,7 +110,12 @@ fn run_cases(min_insync: u64, has_bad_blocks: bool) {
 }
 
 fn run(cluster: &mut Supervised, case: Case, rng: &mut SeededRng) {
-    let mut load = Load::create(cluster, case.seed);
+    let mut load = Load::create(cluster, case);
+    let mut clock = None;
+    if let Some((ClockOf::FirstLeader, days)) = case.wrong_clock {
+        let leader = load.leader(cluster, &load.topic_name(Topic::Plain));
+        clock = WrongClock::set(cluster, leader, days);
+    }
     let topic = load.topic_name(case.topic);
     load.write_history(cluster, rng);
     let copies = case
@@ -110,6 +124,7 @@ fn run(cluster: &mut Supervised, case: Case, rng: &mut SeededRng) {
         .then(|| OlderCopies::take(cluster, case, &topic));
     load.write_history(cluster, rng);
     load.leave_transaction_open(cluster, rng);
+    store::wait_until_tiered(cluster, &load);
 
     let victim = (0..files::ATTEMPTS).find_map(|_| halt_victim(cluster, &load, case, rng));
     let victim = victim.expect("a halted node has the target");
@@ -118,12 +133,23 @@ fn run(cluster: &mut Supervised, case: Case, rng: &mut SeededRng) {
         cluster.nodes[victim].data_dir(),
         cluster.volumes.get(victim),
     );
+    let segments = files::segments(&cluster.nodes[victim], &topic);
     let damage = files::damage(disk, older.as_deref(), case, &topic, rng);
     println!("seed {}: node {victim}: {damage}", case.seed);
+    match case.wrong_clock {
+        Some((ClockOf::Victim, days)) => clock = WrongClock::set(cluster, victim, days),
+        Some((ClockOf::OtherNode, days)) => {
+            clock = WrongClock::set(cluster, other_than(victim, rng), days)
+        }
+        Some((ClockOf::FirstLeader, _)) | None => {}
+    }
 
     if cluster.nodes[victim].is_running() {
+        let mut unseen = files::segments(&cluster.nodes[victim], &topic);
+        unseen.retain(|path| !segments.contains(path));
         cluster.nodes[victim].signal("CONT");
-        check(cluster, &mut load, rng);
+        read_and_write(cluster, &mut load, rng);
+        check_replicas(cluster, &load, &unseen);
         // Most files are only read at a start.
         if rng.below(2) == 0 {
             cluster.kill(&[victim]);
@@ -133,11 +159,30 @@ fn run(cluster: &mut Supervised, case: Case, rng: &mut SeededRng) {
     }
     load.check_records(cluster);
     load.end_open_transaction(cluster, rng);
-    check(cluster, &mut load, rng);
+    read_and_write(cluster, &mut load, rng);
+    load.wait_until_in_sync(cluster);
+    replicas::wait_until_serving(cluster);
+
+    // Records look expired while a clock is ahead, and once one that was behind is right again.
+    if let Some(behind) = clock.take_if(|it| it.is_behind()) {
+        behind.correct(cluster);
+    }
+    wait_for_retention(cluster, &mut load);
+    store::wait_until_tiered(cluster, &load);
+    check_replicas(cluster, &load, &[]);
+    load.check_group_offset(cluster);
+    store::check_backup(cluster, &load);
+    if let Some(ahead) = clock {
+        ahead.correct(cluster);
+    }
     load.delete_topics(cluster);
 }
 
-/// Chooses the node to damage, and suspends or ends it. Returns `None` if compaction has removed the
+fn other_than(node: usize, rng: &mut SeededRng) -> usize {
+    (node + 1 + rng.below(NODES - 1)) % NODES
+}
+
+/// Chooses the node to damage, and suspends or ends it. Returns `None` if the node has removed the
 /// target just before that. The nodes then run again with the next wait.
 fn halt_victim(
     cluster: &mut Supervised,
@@ -150,7 +195,7 @@ fn halt_victim(
     let leader = load.leader(cluster, &topic);
     let victim = match case.role {
         Role::Leader => leader,
-        Role::Follower => (leader + 1 + rng.below(NODES - 1)) % NODES,
+        Role::Follower => other_than(leader, rng),
         Role::Controller => cluster.nodes.raft_leader(&[0, 1, 2]),
     };
     files::wait_for_target(cluster, victim, case.target, &topic);
@@ -177,11 +222,21 @@ fn halt_victim(
 }
 
 /// Reads first, so that consumers meet the damage before it is repaired.
-fn check(cluster: &mut Supervised, load: &mut Load, rng: &mut SeededRng) {
+fn read_and_write(cluster: &mut Supervised, load: &mut Load, rng: &mut SeededRng) {
     load.check_records(cluster);
     load.check_group_offset(cluster);
     load.write_a_little(cluster, rng);
-    replicas::wait_until_identical(cluster, load);
+}
+
+/// Waits until each node has applied retention.
+fn wait_for_retention(cluster: &mut Supervised, load: &mut Load) {
+    let probe = load.write_probe(cluster);
+    files::wait_until_first_segment_is_gone(cluster, &probe);
+}
+
+fn check_replicas(cluster: &mut Supervised, load: &Load, unseen: &[PathBuf]) {
+    replicas::wait_until_identical(cluster, load, unseen);
     load.wait_until_in_sync(cluster);
+    replicas::check_log_starts(cluster, load);
     load.check_records(cluster);
 }

@@ -2,8 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use chronik_tests::fake_clock::FakeClock;
+use chronik_tests::object_store::TestStore;
 use chronik_tests::volume::Volume;
 use chronik_tests::{Cluster, WAIT_TIMEOUT, wait_for};
+
+use super::{clocks, store};
 
 pub(super) const NODES: usize = 3;
 
@@ -17,10 +21,13 @@ pub(super) struct Supervised {
     next_starts: [Instant; NODES],
     /// One for each node, or none. They are dropped after the nodes.
     pub volumes: Vec<Volume>,
+    /// Likewise.
+    pub clocks: Vec<FakeClock>,
+    pub store: Option<TestStore>,
 }
 
 impl Supervised {
-    pub(super) fn start(min_insync: u64, volumes: Vec<Volume>) -> Self {
+    pub(super) fn start(min_insync: u64, has_store: bool, volumes: Vec<Volume>) -> Self {
         let min_insync = min_insync.to_string();
         let settings = [
             ("min.insync.replicas", min_insync.as_str()),
@@ -35,14 +42,26 @@ impl Supervised {
             ("chronik.scrub.interval.ms", "1000"),
             ("chronik.scrub.bytes.per.second", "104857600"),
         ];
-        let nodes = Cluster::build(NODES, |id, node| match volumes.get(id) {
-            Some(volume) => node.set_all(&settings).data_dir(&volume.data_dir()),
-            None => node.set_all(&settings),
+        let store = has_store.then(TestStore::directory);
+        let clocks: Vec<_> = (0..NODES).map_while(|_| FakeClock::new_or_skip()).collect();
+        let nodes = Cluster::build(NODES, |id, mut node| {
+            if let Some(volume) = volumes.get(id) {
+                node = node.data_dir(&volume.data_dir());
+            }
+            if let Some(clock) = clocks.get(id) {
+                node = clock.install(node);
+            }
+            if let Some(store) = &store {
+                node = node.set_all(&store.settings_with(&store::SETTINGS));
+            }
+            node.set_all(&settings).set_all(&clocks::SETTINGS)
         });
         let mut this = Self {
             nodes,
             next_starts: [Instant::now(); NODES],
             volumes,
+            clocks,
+            store,
         };
         this.nodes.start_all();
         this
