@@ -1,29 +1,49 @@
 //! Two of three voters are lost, and the steps of the manual bring the cluster back.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use chronik_k8s_tests::cluster::{CHANGE_TIMEOUT, cluster_spec};
+use chronik_k8s_tests::kube::is_condition_true;
+use chronik_k8s_tests::operator::image;
 use chronik_k8s_tests::{Cluster, Operator, wait_for, wait_until};
 
 const MANUAL: &str = include_str!("../../../../docs/kubernetes/volumes.md");
 const RECOVERY_POD: &str = "recover-quorum";
+/// The nodes that the manual's pod and its annotation name.
+const SURVIVOR: usize = 2;
+const OLD_VOTER: usize = 1;
 
-fn set_suspended(cluster: &Cluster, is_suspended: bool) {
-    let patch = format!(r#"{{"spec":{{"suspend":{is_suspended}}}}}"#);
-    let command = ["patch", "chronikcluster", &cluster.name, "--type=merge"];
+/// The manual's section with the steps.
+fn steps() -> &'static str {
+    let mut sections = MANUAL.split("\n## ");
+    sections
+        .find(|it| it.starts_with("Losing most voters"))
+        .expect("the manual has the section")
+}
+
+/// Runs the command of the manual that has this text.
+fn run_command(cluster: &Cluster, text: &str) {
+    let mut commands = steps()
+        .lines()
+        .filter_map(|it| it.trim().strip_prefix("$ kubectl "));
+    let command = commands
+        .find(|it| it.contains(text))
+        .expect("the manual has the command");
+    let command = command.replace("NAME", &cluster.name).replace('\'', "");
     cluster
         .namespace
-        .kubectl(&[&command[..], &["-p", &patch]].concat());
+        .kubectl(&command.split(' ').collect::<Vec<_>>());
 }
 
 /// Runs the pod of the manual with this flag, and returns its log.
-fn run_recovery_pod(cluster: &Cluster, image: &str, flag: &str) -> String {
-    let blocks = MANUAL.split("```yaml\n").skip(1);
+fn run_recovery_pod(cluster: &Cluster, flag: &str) -> String {
+    let blocks = steps().split("```yaml\n").skip(1);
     let mut blocks = blocks.filter_map(|it| it.split("```").next());
     let pod = blocks.find(|it| it.contains(RECOVERY_POD));
     let pod = (pod.expect("the manual has the pod"))
         .replace("NAME", &cluster.name)
-        .replace("IMAGE", image)
+        .replace("IMAGE", &image("chronik"))
         .replace("--dry-run", flag);
     let namespace = &cluster.namespace;
     namespace.apply(&pod);
@@ -37,6 +57,68 @@ fn run_recovery_pod(cluster: &Cluster, image: &str, flag: &str) -> String {
     log
 }
 
+fn run_on_survivor(cluster: &Cluster, command: &str, input: &str) -> String {
+    let exec = format!(
+        "exec -i {} -c chronik -- /chronik {command}",
+        cluster.pod(SURVIVOR)
+    );
+    let arguments: Vec<_> = exec.split(' ').collect();
+    cluster
+        .namespace
+        .try_kubectl(&arguments, input)
+        .expect(command)
+}
+
+fn records(keys: Range<u32>) -> BTreeSet<String> {
+    keys.map(|key| format!("{key}:value\n")).collect()
+}
+
+fn produce(cluster: &Cluster, keys: Range<u32>) {
+    let input = String::from_iter(records(keys));
+    run_on_survivor(cluster, "produce t --key-separator :", &input);
+}
+
+/// The records that the group has not read yet.
+fn consume(cluster: &Cluster, group: &str) -> BTreeSet<String> {
+    let command =
+        format!("consume t --group {group} --format %k:%v --from-beginning --exit-at-end");
+    let read = run_on_survivor(cluster, &command, "");
+    read.split_inclusive('\n').map(str::to_owned).collect()
+}
+
+fn wait_for_readiness(cluster: &Cluster, node: usize, is_ready: bool) {
+    let name = cluster.pod(node);
+    wait_until(
+        &format!("Ready={is_ready} of {name}"),
+        CHANGE_TIMEOUT,
+        || {
+            let pod = cluster.namespace.get("pod", &name);
+            pod.is_some_and(|it| is_condition_true(&it, "Ready") == is_ready)
+        },
+    );
+}
+
+/// Node 0 loses its volume. [`OLD_VOTER`] only seems to: its broker can't start until its pod is replaced.
+fn lose_two_voters(cluster: &Cluster) {
+    let namespace = &cluster.namespace;
+    let broken = format!("chronik={}-broken", image("chronik"));
+    namespace.kubectl(&["set", "image", "pod", &cluster.pod(OLD_VOTER), &broken]);
+    wait_for_readiness(cluster, OLD_VOTER, false);
+    let pod = cluster.pod(0);
+    namespace.kubectl(&["delete", &format!("pvc/data-{pod}"), &format!("pod/{pod}")]);
+    wait_until("node 0 to run with an empty volume", CHANGE_TIMEOUT, || {
+        let log = namespace.try_kubectl(&["logs", &pod, "-c", "chronik"], "");
+        log.stdout.contains("waiting to become part of the cluster")
+    });
+    cluster.wait_for_resource("the reason NoLeader", CHANGE_TIMEOUT, |resource| {
+        let mut conditions = resource["status"]["conditions"]
+            .as_array()
+            .into_iter()
+            .flatten();
+        conditions.any(|it| it["type"] == "Ready" && it["reason"] == "NoLeader")
+    });
+}
+
 #[test]
 #[ignore = "needs Kubernetes: make e2e"]
 fn the_survivor_of_three_brings_the_cluster_back_with_all_its_records() {
@@ -44,35 +126,31 @@ fn the_survivor_of_three_brings_the_cluster_back_with_all_its_records() {
     let namespace = operator.cluster_namespace();
     let cluster = Cluster::start(&namespace, "survivor", &cluster_spec(3));
     cluster.chronik(&["topic", "create", "t", "--partitions", "3"]);
-    let records: BTreeSet<_> = (0..100).map(|key| format!("{key}:value")).collect();
-    let input: String = records.iter().flat_map(|it| [it.as_str(), "\n"]).collect();
-    let exec = ["exec", "-i", &cluster.pod(0), "-c", "chronik", "--"];
-    let produce = ["/chronik", "produce", "t", "--key-separator", ":"];
-    namespace
-        .try_kubectl(&[&exec[..], &produce].concat(), &input)
-        .expect("chronik produce");
-    let image = cluster.pods()[0]["spec"]["containers"][0]["image"].take();
-    let image = image.as_str().expect("a container has an image");
+    produce(&cluster, 0..50);
+    assert_eq!(consume(&cluster, "g"), records(0..50));
+    produce(&cluster, 50..100);
+    lose_two_voters(&cluster);
 
-    set_suspended(&cluster, true);
+    run_command(&cluster, r#""suspend":true"#);
     wait_until("the end of all pods", CHANGE_TIMEOUT, || {
         cluster.pods().is_empty()
     });
-    // The volume of node 0 is gone. That of node 1 is believed to be, and comes back.
-    namespace.kubectl(&["delete", "pvc", &format!("data-{}", cluster.pod(0))]);
-    let plan = run_recovery_pod(&cluster, image, "--dry-run");
+    let plan = run_recovery_pod(&cluster, "--dry-run");
     assert!(plan.contains("lost nodes:   0, 1"), "{plan}");
-    let done = run_recovery_pod(&cluster, image, "--yes");
+    let done = run_recovery_pod(&cluster, "--yes");
     assert!(done.contains("node 2 is the only voter"), "{done}");
-    set_suspended(&cluster, false);
 
-    let old_voter = cluster.pod(1);
+    run_command(&cluster, r#""suspend":false"#);
+    wait_for_readiness(&cluster, SURVIVOR, true);
+    produce(&cluster, 100..150);
+    assert_eq!(consume(&cluster, "g"), records(50..150));
+
+    let old_voter = cluster.pod(OLD_VOTER);
     wait_until("the lost voter to stop", CHANGE_TIMEOUT, || {
         let log = namespace.try_kubectl(&["logs", &old_voter, "-c", "chronik"], "");
         log.stdout.contains("recovered without this node")
     });
-    let mark = "chronik.io/replace-volume=true";
-    namespace.kubectl(&["annotate", "pod", &old_voter, mark]);
+    run_command(&cluster, "replace-volume");
     let resource = cluster.wait_until_settled();
     assert_eq!(resource["status"]["ready"], "3/3");
 
@@ -84,10 +162,5 @@ fn the_survivor_of_three_brings_the_cluster_back_with_all_its_records() {
         let in_sync = partition["isr"].as_array().map(Vec::len);
         assert_eq!(in_sync, Some(3), "{topic}");
     }
-    let consume = ["consume", "t", "--group", "g", "--format", "%k:%v"];
-    let read = cluster.chronik(&[&consume[..], &["--from-beginning", "--exit-at-end"]].concat());
-    assert_eq!(
-        read.lines().map(str::to_owned).collect::<BTreeSet<_>>(),
-        records
-    );
+    assert_eq!(consume(&cluster, "new"), records(0..150));
 }
