@@ -13,8 +13,8 @@ from step import Step
 
 HERE = "tests/release-check"
 API_FUZZER = "tests/api-fuzz/*"
-# The commit of each release, and the variable in which the tests expect its binary.
-RELEASES = {"e72c373": "CHRONIK_EARLIER_BIN", "b6c80e11": "CHRONIK_0_2_BIN", "f23af196": "CHRONIK_PREVIOUS_BIN"}
+# The commit of each release, as in tests/src/release.rs.
+RELEASES = ("e72c373", "b6c80e11", "f23af196", "70d79aa5")
 
 # Only lint reads these, unless a step names one as an input or in its command.
 PROSE_AND_SCRIPTS = ("docs/*", "*.md", ".ci/*", ".github/*", f"{HERE}/*", "tests/run", "tests/ruff.toml", API_FUZZER)
@@ -155,8 +155,7 @@ def test_steps(root: Path, cache: Path) -> Iterator[Step]:
 
     build_releases = join([f"{HERE}/build-releases", str(cache / "releases"), *RELEASES])
     yield Step("build-releases", build_releases, Inputs(excluded=("*",)))
-    variables = {variable: str(cache / "releases" / commit / "chronik") for commit, variable in RELEASES.items()}
-    variables |= LONG | {"CHRONIK_POWER_CUTS": "20"}
+    variables = LONG | {"CHRONIK_RELEASES": str(cache / "releases"), "CHRONIK_POWER_CUTS": "20"}
     process_inputs = inputs("tests/tests", files=pages_in(root, "tests/src", "tests/tests"))
     process = Step("process", f"{build_releases} && tests/run process --", process_inputs, RUST_TESTS, variables)
     yield from rust_steps(process, PROCESS_GROUPS, DAMAGE_TEST)

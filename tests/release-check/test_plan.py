@@ -122,6 +122,12 @@ class PlanTest(unittest.TestCase):
         source = (ROOT / "tests/tests/process/damage_matrix/mod.rs").read_text()
         self.assertEqual(seeds, list(range(int(re.findall(r"len\(\) as u64, (\d+)\)", source)[0]))))
 
+    def test_every_release_is_built_where_the_tests_look_for_it(self) -> None:
+        commits = re.findall(r'=> "([0-9a-f]+)"', (ROOT / "tests/src/release.rs").read_text())
+        steps = {step.name: step for step in STEPS}
+        directory = steps["process-upgrades"].variables["CHRONIK_RELEASES"]
+        self.assertEqual(shlex.split(steps["build-releases"].command)[1:], [directory, *commits])
+
     def test_every_fuzz_target_runs_once(self) -> None:
         words = [word for step in STEPS if step.name.startswith("fuzz") for word in shlex.split(step.command)[4:]]
         manifest = (ROOT / "broker/fuzz/Cargo.toml").read_text()

@@ -125,18 +125,3 @@ pub fn send_signal(pid: u32, signal: &str) {
         "SIG{signal} could not be sent to process {pid}"
     );
 }
-
-/// The `chronik` of the first release, which `CHRONIK_EARLIER_BIN` names. Without it the test counts as
-/// skipped.
-pub fn earlier_binary() -> Option<PathBuf> {
-    released_binary("CHRONIK_EARLIER_BIN")
-}
-
-/// The `chronik` of a release, which a variable names. Without it the test counts as skipped.
-pub fn released_binary(variable: &str) -> Option<PathBuf> {
-    let binary = std::env::var_os(variable).map(PathBuf::from);
-    if binary.is_none() {
-        crate::skip(&format!("needs {variable}"));
-    }
-    binary
-}

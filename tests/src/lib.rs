@@ -20,6 +20,7 @@
 //! - [`raw_connection`]: Kafka requests that no client would send;
 //! - [`network`], [`small_disk`], [`link_proxy`]: network partitions, full disks, recorded links;
 //! - [`object_store`]: a directory or an S3 server for backups and tiered topics;
+//! - [`release`]: the binaries of earlier releases;
 //! - [`secured`]: nodes with TLS, SCRAM and ACLs;
 //! - [`memory_cgroup`]: a memory limit;
 //! - [`metrics_reference`]: a check that metrics are documented;
@@ -42,6 +43,7 @@ pub mod node;
 pub mod object_store;
 pub mod raw_connection;
 pub mod registry;
+pub mod release;
 pub mod secured;
 pub mod seeded_rng;
 mod skip;
@@ -55,6 +57,7 @@ pub use command::{
     CommandOutput, run_chronik, run_chronik_with_env, run_chronik_with_input, send_signal,
 };
 pub use node::{Node, NodeBuilder};
+pub use release::Release;
 pub use seeded_rng::SeededRng;
 pub use skip::skip;
 pub use wait::{WAIT_TIMEOUT, wait_for, wait_until};

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use chronik_tests::cluster::free_ports;
-use chronik_tests::command::{chronik_binary, earlier_binary, remove_test_variables};
-use chronik_tests::{run_chronik, send_signal, wait_for, wait_until};
+use chronik_tests::command::{chronik_binary, remove_test_variables};
+use chronik_tests::{Release, run_chronik, send_signal, test_releases_since, wait_for, wait_until};
 
 /// A development cluster of one node. Stopped with SIGTERM when dropped.
 struct DevCluster {
@@ -206,11 +206,8 @@ fn each_signal_to_stop_ends_it_cleanly_also_while_it_starts() {
     }
 }
 
-#[test]
-fn the_cluster_version_of_earlier_data_is_raised() {
-    let Some(earlier) = earlier_binary() else {
-        return;
-    };
+test_releases_since!(V0_1, the_cluster_version_of_earlier_data_is_raised);
+fn the_cluster_version_of_earlier_data_is_raised(release: Release, earlier: &Path) {
     let [old_data, new_data] =
         [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory can be created"));
     let port = free_base_port();
@@ -221,8 +218,9 @@ fn the_cluster_version_of_earlier_data_is_raised() {
         status.json()["cluster_version"].as_u64()
     };
     let newest = version_after_start(&chronik_binary(), new_data.path());
-    assert!(newest > Some(1), "{newest:?}");
-    assert_eq!(version_after_start(&earlier, old_data.path()), Some(1));
+    let old = Some(u64::from(release.cluster_version()));
+    assert!(newest > old, "{newest:?}");
+    assert_eq!(version_after_start(earlier, old_data.path()), old);
     assert_eq!(
         version_after_start(&chronik_binary(), old_data.path()),
         newest

@@ -5,10 +5,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use chronik_tests::clients::create_transactional_producer;
-use chronik_tests::command::released_binary;
 use chronik_tests::object_store::TestStore;
 use chronik_tests::{
-    Cluster, CommandOutput, Node, WAIT_TIMEOUT, run_chronik, wait_for, wait_until,
+    Cluster, CommandOutput, Node, Release, WAIT_TIMEOUT, run_chronik, test_releases_since,
+    wait_for, wait_until,
 };
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer as _};
 use serde_json::json;
@@ -222,12 +222,12 @@ fn a_learner_comes_along_and_keeps_what_the_recovered_metadata_does_not_know() {
 }
 
 /// The lost voters come back while the survivor is down, and serve clients as a cluster of their own.
-fn lost_voters_run_on_their_own(binary: Option<&PathBuf>) {
+fn lost_voters_run_on_their_own(binary: Option<&Path>) {
     let store = TestStore::directory();
     let settings = store.settings_with(SETTINGS);
     let mut cluster = Cluster::build(3, |_, node| node.set_all(&settings));
     for id in 0..3 {
-        cluster[id].change_binary(binary.cloned());
+        cluster[id].change_binary(binary.map(Path::to_owned));
     }
     cluster.start_all();
     cluster[0].create_topic(TOPIC, 1, 3);
@@ -282,9 +282,10 @@ fn lost_voters_with_a_leader_of_their_own_harm_neither_the_survivor_nor_its_back
     lost_voters_run_on_their_own(None);
 }
 
-#[test]
-fn lost_voters_of_the_previous_release_harm_neither_the_survivor_nor_its_backups() {
-    if let Some(released) = released_binary("CHRONIK_PREVIOUS_BIN") {
-        lost_voters_run_on_their_own(Some(&released));
-    }
+test_releases_since!(
+    V0_3Preview,
+    lost_voters_of_a_release_harm_neither_the_survivor_nor_its_backups
+);
+fn lost_voters_of_a_release_harm_neither_the_survivor_nor_its_backups(_: Release, earlier: &Path) {
+    lost_voters_run_on_their_own(Some(earlier));
 }

@@ -1,5 +1,4 @@
-//! Upgrades from release 0.1, which only knows cluster version 1, from 0.2, which knows up to 3, and
-//! from the previous release, which knows 4.
+//! Upgrades from each release, and rollbacks to it.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -9,18 +8,19 @@ use chronik_tests::clients::{
     client_config, create_consumer, create_producer, create_topic, receive_records,
 };
 use chronik_tests::cluster::CLUSTER_ID;
-use chronik_tests::command::{
-    ANY_PORTS, earlier_binary, released_binary, remove_test_variables, run_chronik,
-};
+use chronik_tests::command::{ANY_PORTS, remove_test_variables, run_chronik};
 use chronik_tests::object_store::TestStore;
 use chronik_tests::raw_connection::{RawConnection, api_key};
+use chronik_tests::release::NEWEST_VERSION;
 use chronik_tests::write_load::{ACKS_BETWEEN_FAULTS, TOPIC, WriteLoad};
-use chronik_tests::{Cluster, Node, NodeBuilder, WAIT_TIMEOUT, wait_until};
+use chronik_tests::{
+    Cluster, Node, NodeBuilder, Release, WAIT_TIMEOUT, test_releases_since, wait_until,
+};
 use rdkafka::consumer::{CommitMode, Consumer, StreamConsumer};
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
 use tokio::task::block_in_place;
 
-/// The keys of EndTxn and ConsumerGroupHeartbeat.
+/// The keys of EndTxn and ConsumerGroupHeartbeat, which 0.1 lacks.
 const NEW_APIS: [i16; 2] = [26, 68];
 /// This API is new too, but concerns only the node that is asked. So it is not hidden.
 const ALTER_REPLICA_LOG_DIRS: i16 = 34;
@@ -43,6 +43,11 @@ fn has_new_apis(node: &Node) -> bool {
     api_keys(&mut RawConnection::open(node)).is_superset(&NEW_APIS.into())
 }
 
+fn assert_no_damage(node: &Node) {
+    let damage = node.log_lines_containing("damaged");
+    assert!(damage.is_empty(), "{damage:?}");
+}
+
 /// Starts three nodes, of which these run the earlier release.
 fn start_cluster(earlier: &Path, old_nodes: &[usize]) -> Cluster {
     let mut cluster = Cluster::build(3, |_, node| node);
@@ -62,16 +67,17 @@ fn replace(cluster: &mut Cluster, id: usize, binary: Option<PathBuf>) {
             .status_from(id)
             .is_some_and(|status| status["unhealthy_total"] == 0)
     });
+    assert_no_damage(&cluster[id]);
 }
 
 /// The nodes of a rolling upgrade with their next binaries. Node 1 rolls back once, after all nodes
 /// have run the new release.
-fn restarts_with_a_rollback(release: PathBuf) -> [(usize, Option<PathBuf>); 5] {
+fn restarts_with_a_rollback(earlier: &Path) -> [(usize, Option<PathBuf>); 5] {
     [
         (0, None),
         (1, None),
         (2, None),
-        (1, Some(release)),
+        (1, Some(earlier.to_owned())),
         (1, None),
     ]
 }
@@ -84,7 +90,7 @@ fn assert_upgrade_is_refused_for(cluster: &Cluster, old_node: usize) {
 }
 
 /// Raises the cluster version. Clients that know only the old APIs must have to connect again.
-fn raise_version(cluster: &Cluster) {
+fn raise_version(cluster: &Cluster, release: Release) {
     let mut connections: Vec<_> = cluster.nodes().map(RawConnection::open).collect();
     connections
         .iter_mut()
@@ -92,7 +98,11 @@ fn raise_version(cluster: &Cluster) {
     let status = cluster.administer(&["status"]).expect_success();
     assert!(status.contains("chronik cluster upgrade"), "{status}");
     let raised = cluster.administer(&["upgrade"]).expect_success();
-    assert_eq!(raised, "raised the cluster version from 1 to 6\n");
+    let old = release.cluster_version();
+    assert_eq!(
+        raised,
+        format!("raised the cluster version from {old} to {NEWEST_VERSION}\n")
+    );
     assert!(connections.iter_mut().all(RawConnection::is_closed));
     assert!(cluster.nodes().all(has_new_apis));
 }
@@ -135,15 +145,11 @@ async fn assert_new_apis_work(cluster: &Cluster) {
     assert_next_order(consumer.expect("the settings are valid"), "committed").await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rolling_upgrade_from_an_earlier_build_loses_no_record() {
-    let Some(earlier) = earlier_binary() else {
-        return;
-    };
-    let mut cluster = start_cluster(&earlier, &[0, 1, 2]);
-    let mut old_apis = api_keys(&mut RawConnection::open(&cluster[0]));
-    old_apis.insert(ALTER_REPLICA_LOG_DIRS);
-    old_apis.extend(SECURITY_APIS);
+test_releases_since!(V0_1, a_rolling_upgrade_loses_no_record_and_no_offset);
+#[tokio::main(worker_threads = 2)]
+async fn a_rolling_upgrade_loses_no_record_and_no_offset(release: Release, earlier: &Path) {
+    let mut cluster = start_cluster(earlier, &[0, 1, 2]);
+    let old_apis = api_keys(&mut RawConnection::open(&cluster[0]));
     let load = WriteLoad::start(&cluster).await;
     create_topic(&cluster, ORDERS, 1, 3, &[]).await;
     let producer = create_producer(&cluster, &[]);
@@ -152,52 +158,34 @@ async fn a_rolling_upgrade_from_an_earlier_build_loses_no_record() {
         send_order(&producer, &step.to_string()).await;
         assert_next_order(create_consumer(&cluster, GROUP), &step.to_string()).await;
         block_in_place(|| {
-            if binary.is_none() {
+            // Before the first step no node knows a newer version. Only 0.1 refuses even then.
+            if binary.is_none() && (step > 0 || release == Release::V0_1) {
                 assert_upgrade_is_refused_for(&cluster, id);
             }
             replace(&mut cluster, id, binary);
-            let apis = api_keys(&mut RawConnection::open(&cluster[id]));
-            assert!(apis.is_subset(&old_apis), "{apis:?}");
         });
+        let apis = api_keys(&mut RawConnection::open(&cluster[id]));
+        assert!(apis.is_superset(&old_apis), "{apis:?}");
+        if release == Release::V0_1 {
+            let is_shown =
+                |key: &i16| *key == ALTER_REPLICA_LOG_DIRS || SECURITY_APIS.contains(key);
+            assert!(apis.difference(&old_apis).all(is_shown), "{apis:?}");
+        }
     }
     load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
     block_in_place(|| {
         let create_user = || cluster[0].run_with_input(&["user", "create", "ann"], "secret\n");
-        let refused = create_user();
-        assert!(
-            refused.code != 0 && refused.stderr.contains("version"),
-            "{refused:?}"
-        );
-        raise_version(&cluster);
+        if release == Release::V0_1 {
+            let refused = create_user();
+            assert!(
+                refused.code != 0 && refused.stderr.contains("version"),
+                "{refused:?}"
+            );
+        }
+        raise_version(&cluster, release);
         create_user().expect_success();
     });
     assert_new_apis_work(&cluster).await;
-    load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
-    load.stop_and_verify(&cluster).await;
-    block_in_place(|| cluster.stop_and_compare_replicas(TOPIC));
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rolling_upgrade_from_release_0_2_loses_no_record() {
-    let Some(released) = released_binary("CHRONIK_0_2_BIN") else {
-        return;
-    };
-    let mut cluster = start_cluster(&released, &[0, 1, 2]);
-    let load = WriteLoad::start(&cluster).await;
-    for (id, binary) in restarts_with_a_rollback(released) {
-        load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
-        block_in_place(|| {
-            // Before the first step no node knows a newer version.
-            if binary.is_none() && id != 0 {
-                assert_upgrade_is_refused_for(&cluster, id);
-            }
-            replace(&mut cluster, id, binary);
-        });
-        let damage = cluster[id].log_lines_containing("damaged");
-        assert!(damage.is_empty(), "{damage:?}");
-    }
-    let raised = block_in_place(|| cluster.administer(&["upgrade"]).expect_success());
-    assert_eq!(raised, "raised the cluster version from 3 to 6\n");
     // Each node reads its files in the new format.
     for id in 0..3 {
         load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
@@ -207,45 +195,19 @@ async fn a_rolling_upgrade_from_release_0_2_loses_no_record() {
     block_in_place(|| cluster.stop_and_compare_replicas(TOPIC));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rolling_upgrade_from_the_previous_release_loses_no_record_and_no_offset() {
-    let Some(previous) = released_binary("CHRONIK_PREVIOUS_BIN") else {
-        return;
-    };
-    let mut cluster = start_cluster(&previous, &[0, 1, 2]);
-    let old_apis = api_keys(&mut RawConnection::open(&cluster[0]));
-    let load = WriteLoad::start(&cluster).await;
-    create_topic(&cluster, ORDERS, 1, 3, &[]).await;
-    let producer = create_producer(&cluster, &[]);
-    for (step, (id, binary)) in restarts_with_a_rollback(previous).into_iter().enumerate() {
-        load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
-        send_order(&producer, &step.to_string()).await;
-        assert_next_order(create_consumer(&cluster, GROUP), &step.to_string()).await;
-        block_in_place(|| replace(&mut cluster, id, binary));
-        let apis = api_keys(&mut RawConnection::open(&cluster[id]));
-        assert!(apis.is_superset(&old_apis), "{apis:?}");
-        let damage = cluster[id].log_lines_containing("damaged");
-        assert!(damage.is_empty(), "{damage:?}");
-    }
-    assert_eq!(
-        block_in_place(|| cluster.administer(&["upgrade"]).expect_success()),
-        "raised the cluster version from 4 to 6\n"
-    );
-    assert_new_apis_work(&cluster).await;
-    load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
-    load.stop_and_verify(&cluster).await;
-    block_in_place(|| cluster.stop_and_compare_replicas(TOPIC));
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_of_0_2_upgrades_under_load_turns_the_store_on_and_its_records_get_backed_up() {
-    let Some(released) = released_binary("CHRONIK_0_2_BIN") else {
-        return;
-    };
+test_releases_since!(
+    V0_1,
+    a_store_that_is_turned_on_in_an_upgrade_gets_the_old_records
+);
+#[tokio::main(worker_threads = 2)]
+async fn a_store_that_is_turned_on_in_an_upgrade_gets_the_old_records(
+    release: Release,
+    earlier: &Path,
+) {
     let store = TestStore::directory();
-    let mut cluster = start_cluster(&released, &[0, 1, 2]);
+    let mut cluster = start_cluster(earlier, &[0, 1, 2]);
     let load = WriteLoad::start(&cluster).await;
-    // Only release 0.2 writes to this topic and this group.
+    // Only the earlier release writes to this topic and this group.
     create_topic(&cluster, ORDERS, 1, 3, &[]).await;
     let producer = create_producer(&cluster, &[]);
     for order in ["first", "second"] {
@@ -261,7 +223,9 @@ async fn a_cluster_of_0_2_upgrades_under_load_turns_the_store_on_and_its_records
     }
     load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
     block_in_place(|| {
-        assert_eq!(store.keys(""), [""; 0], "a rollback is still possible");
+        if release < Release::V0_3Preview {
+            assert_eq!(store.keys(""), [""; 0], "a rollback is still possible");
+        }
         cluster.administer(&["upgrade"]).expect_success();
         wait_until("the first backup", || !store.keys("backups/").is_empty());
     });
@@ -292,15 +256,16 @@ async fn a_cluster_of_0_2_upgrades_under_load_turns_the_store_on_and_its_records
     assert_next_order(create_consumer(&restored, GROUP), "second").await;
 }
 
-#[test]
-fn a_new_cluster_with_an_earlier_node_starts_at_version_1() {
-    let Some(earlier) = earlier_binary() else {
-        return;
-    };
+test_releases_since!(V0_1, a_new_cluster_starts_at_the_version_of_its_oldest_node);
+fn a_new_cluster_starts_at_the_version_of_its_oldest_node(release: Release, earlier: &Path) {
     // Node 0 forms the cluster.
     for old_node in [0, 2] {
-        let cluster = start_cluster(&earlier, &[old_node]);
-        assert!(!cluster.nodes().any(has_new_apis));
+        let cluster = start_cluster(earlier, &[old_node]);
+        let status = cluster.status_from(1).expect("the node is ready");
+        assert_eq!(status["cluster_version"], release.cluster_version());
+        for node in cluster.nodes() {
+            assert_eq!(has_new_apis(node), release > Release::V0_1);
+        }
         assert_upgrade_is_refused_for(&cluster, old_node);
     }
 }
@@ -311,28 +276,33 @@ fn a_new_cluster_needs_no_upgrade() {
     assert!(cluster.nodes().all(has_new_apis));
     assert_eq!(
         cluster.administer(&["upgrade"]).expect_success(),
-        "the cluster has version 6, the newest that its nodes support\n"
+        format!("the cluster has version {NEWEST_VERSION}, the newest that its nodes support\n")
     );
 }
 
-#[test]
-fn an_earlier_node_logs_why_it_cannot_join_a_cluster_of_a_newer_version() {
-    let Some(earlier) = earlier_binary() else {
-        return;
-    };
+test_releases_since!(
+    V0_1,
+    an_earlier_node_logs_why_it_cannot_join_a_cluster_of_a_newer_version
+);
+fn an_earlier_node_logs_why_it_cannot_join_a_cluster_of_a_newer_version(
+    release: Release,
+    earlier: &Path,
+) {
     let cluster = Cluster::start(1, &[]);
     let mut node = NodeBuilder::default()
         .set("node_id", "1")
         .set("cluster_id", CLUSTER_ID)
         .set("seeds", &cluster.admin_addresses())
         .build();
-    node.change_binary(Some(earlier));
+    node.change_binary(Some(earlier.to_owned()));
     node.spawn();
-    let reason = "the cluster has version 6, and node 1 supports up to 1";
+    let old = release.cluster_version();
+    let reason =
+        format!("the cluster has version {NEWEST_VERSION}, and node 1 supports up to {old}");
     wait_until("the reason in both logs", || {
         [&node, &cluster[0]]
             .iter()
-            .all(|it| !it.log_lines_containing(reason).is_empty())
+            .all(|it| !it.log_lines_containing(&reason).is_empty())
     });
     node.kill();
     node.change_binary(None);
@@ -340,13 +310,13 @@ fn an_earlier_node_logs_why_it_cannot_join_a_cluster_of_a_newer_version() {
     assert!(has_new_apis(&node));
 }
 
-#[test]
-fn a_standalone_node_upgrades_at_its_start_and_cannot_return() {
-    let Some(earlier) = earlier_binary() else {
-        return;
-    };
+test_releases_since!(
+    V0_1,
+    a_standalone_node_upgrades_at_its_start_and_cannot_return
+);
+fn a_standalone_node_upgrades_at_its_start_and_cannot_return(_: Release, earlier: &Path) {
     let mut node = NodeBuilder::default().build();
-    node.change_binary(Some(earlier.clone()));
+    node.change_binary(Some(earlier.to_owned()));
     node.start();
     node.create_topic(ORDERS, 1, 1);
     node.produce(ORDERS, "kept\n");
@@ -363,8 +333,74 @@ fn a_standalone_node_upgrades_at_its_start_and_cannot_return() {
     let refused = start.args(ANY_PORTS).output().expect("it can be started");
     let message = String::from_utf8_lossy(&refused.stderr);
     assert_eq!(refused.status.code(), Some(2), "{message}");
-    assert!(
-        message.contains("has format 6, written by a newer version"),
-        "{message}"
-    );
+    let reason = format!("has format {NEWEST_VERSION}, written by a newer version");
+    assert!(message.contains(&reason), "{message}");
+}
+
+test_releases_since!(
+    V0_1,
+    compacted_and_trimmed_logs_open_after_a_stop_and_after_a_kill
+);
+fn compacted_and_trimmed_logs_open_after_a_stop_and_after_a_kill(_: Release, earlier: &Path) {
+    let run = |node: &Node, command: &str, input: &str| {
+        let arguments: Vec<_> = command.split(' ').collect();
+        node.run_with_input(&arguments, input).expect_success()
+    };
+    let offsets = |node: &Node, topic: &str| -> BTreeSet<usize> {
+        let consume = format!("consume {topic} --from-beginning --exit-at-end --format %o");
+        run(node, &consume, "")
+            .lines()
+            .map(|it| it.parse().unwrap())
+            .collect()
+    };
+    // Five segments or more. Compaction keeps every tenth record.
+    let records: Vec<_> = (0..500)
+        .map(|it| format!("{}:{it:10000}\n", it / 10))
+        .collect();
+    let newest: BTreeSet<usize> = (9..500).step_by(10).collect();
+    for end in [Node::stop, Node::kill] {
+        let mut node = NodeBuilder::default()
+            .set("log.cleaner.backoff.ms", "100")
+            .set("log.retention.check.interval.ms", "200")
+            .set("log.segment.delete.delay.ms", "0")
+            .build();
+        node.change_binary(Some(earlier.to_owned()));
+        node.start();
+        for (topic, policy) in [("table", "compact"), ("events", "delete")] {
+            let settings =
+                format!("--config cleanup.policy={policy} --config segment.bytes=1048576");
+            run(
+                &node,
+                &format!("topic create {topic} --partitions 1 {settings}"),
+                "",
+            );
+            run(
+                &node,
+                &format!("produce {topic} --key-separator :"),
+                &records.concat(),
+            );
+        }
+        run(&node, "topic delete-records events --before-offset 250", "");
+        // A kill takes the new log start back until a checkpoint has it. No segment is removed before that.
+        let first_segment = node.data_dir().join(format!("wal/events/0/{:020}.log", 0));
+        wait_until("the removal of a segment", || !first_segment.exists());
+        wait_until("compaction", || offsets(&node, "table").len() < 250);
+        let compacted = offsets(&node, "table");
+        end(&mut node);
+
+        node.change_binary(None);
+        // In the old format, and then in the new one.
+        for _ in 0..2 {
+            run_chronik(&["verify", node.data_dir().to_str().unwrap()]).expect_success();
+            node.start();
+            assert_eq!(offsets(&node, "events"), (250..500).collect());
+            let table = offsets(&node, "table");
+            assert!(
+                table.is_superset(&newest) && table.is_subset(&compacted),
+                "{table:?}"
+            );
+            assert_no_damage(&node);
+            end(&mut node);
+        }
+    }
 }

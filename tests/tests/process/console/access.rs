@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::path::Path;
 use std::sync::Arc;
 
 use chronik_tests::certificates::CertificateAuthority;
-use chronik_tests::command::released_binary;
 use chronik_tests::console::{CONSOLE, ConsoleClient};
 use chronik_tests::secured::SecurityFiles;
-use chronik_tests::{Cluster, Node, NodeBuilder, wait_until};
+use chronik_tests::{Cluster, Node, NodeBuilder, Release, test_releases_since, wait_until};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
@@ -28,13 +28,10 @@ fn open_ports(node: &Node) -> usize {
     count("tcp") + count("tcp6")
 }
 
-#[test]
-fn an_upgrade_opens_no_port() {
-    let Some(release) = released_binary("CHRONIK_0_2_BIN") else {
-        return;
-    };
+test_releases_since!(V0_1, an_upgrade_opens_no_port);
+fn an_upgrade_opens_no_port(_: Release, earlier: &Path) {
     let mut node = NodeBuilder::default().build();
-    node.change_binary(Some(release));
+    node.change_binary(Some(earlier.to_owned()));
     node.start();
     let before = open_ports(&node);
     node.stop();

@@ -2,8 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use chronik_tests::command::released_binary;
-use chronik_tests::{CommandOutput, wait_until};
+use chronik_tests::{CommandOutput, Release, wait_until};
 use serde_json::Value;
 
 use super::losses::expect_line;
@@ -154,10 +153,10 @@ fn mirror_rule_21_a_known_loss_is_refused_before_writers_are_stopped_or_waited_f
 
 #[test]
 fn mirror_rule_21_what_needs_cluster_version_5_says_so_and_stops_no_writer() {
-    let Some(previous) = released_binary("CHRONIK_PREVIOUS_BIN") else {
+    let Some(earlier) = Release::V0_3Preview.binary() else {
         return;
     };
-    let (east, west) = (Site::start("east", 1), Site::formed_by("west", &previous));
+    let (east, west) = (Site::start("east", 1), Site::formed_by("west", &earlier));
     east.cluster[0].produce("t", "a\n");
     west.copy(&east, "");
     east.point_at(&west, "");

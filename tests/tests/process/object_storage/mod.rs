@@ -6,7 +6,7 @@ mod console;
 mod drills;
 mod lost_ends;
 mod object_lock;
-mod previous_release;
+mod releases;
 mod replicas;
 mod restore;
 mod store_faults;

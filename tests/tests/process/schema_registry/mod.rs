@@ -3,8 +3,12 @@
 mod access;
 mod faults;
 
+use std::path::Path;
+
 use chronik_tests::registry::{REGISTRY, RegistryClient, avro_with};
-use chronik_tests::{Cluster, Node, send_signal, wait_until};
+use chronik_tests::{
+    Cluster, Node, NodeBuilder, Release, send_signal, test_releases_since, wait_until,
+};
 use serde_json::json;
 
 fn start(nodes: usize, settings: &[(&str, &str)]) -> Cluster {
@@ -134,4 +138,19 @@ fn schemas_are_parsed_in_a_limited_process_whose_end_the_node_survives() {
             .map_or(true, |it| it.contains("State:\tZ"))
     });
     assert_eq!(client.register("small", "a"), Ok(2));
+}
+
+test_releases_since!(V0_3, schemas_keep_their_ids_in_an_upgrade);
+fn schemas_keep_their_ids_in_an_upgrade(_: Release, earlier: &Path) {
+    let mut node = NodeBuilder::default().set_all(&REGISTRY).build();
+    node.change_binary(Some(earlier.to_owned()));
+    node.start();
+    let old_id = client(&node).register("s", "a").unwrap();
+    node.stop();
+    node.change_binary(None);
+    node.start();
+    let registry = client(&node);
+    assert_eq!(registry.register("s", "a"), Ok(old_id));
+    assert!(registry.register("s", "b").unwrap() > old_id);
+    assert_eq!(registry.schema(old_id), avro_with("a"));
 }
