@@ -40,7 +40,7 @@ use super::deletion::COMPACTION;
 use super::error::LogError;
 use super::files::{self, CLEANED_SUFFIX};
 use super::partition_log::Log;
-use super::segment::{Boundary, Segment, finish_swap};
+use super::segment::{Boundary, Segment, finish_swap, total_size};
 use super::state::MaintenanceState;
 
 /// Whether a compaction may go on. It ends early if the node shuts down, or if the log is to be
@@ -218,7 +218,7 @@ fn compact_group(
         return Ok(false);
     }
     let bytes = u64::from(compacted.segment.size());
-    let old_bytes: u64 = group.iter().map(|it| u64::from(it.size())).sum();
+    let old_bytes = total_size(group.iter());
     let removed = Amount {
         items: compacted.removed_records,
         bytes: old_bytes.saturating_sub(bytes),

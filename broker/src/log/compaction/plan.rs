@@ -6,8 +6,8 @@ use chronik_base::ids::Offset;
 
 use crate::log::config::LogConfig;
 use crate::log::producer_state::ProducerStateManager;
-use crate::log::segment::Segment;
 use crate::log::segment::transaction_index::TransactionIndex;
+use crate::log::segment::{Segment, total_size};
 use crate::log::state::LogState;
 #[cfg(any(test, feature = "testing"))]
 use crate::planted_bugs::{PlantedBug, is_planted};
@@ -102,9 +102,9 @@ pub(super) fn find_due_part<'a>(
     if dirty_start >= end {
         return None;
     }
-    let total_bytes: u64 = segments.iter().map(|it| u64::from(it.size())).sum();
+    let total_bytes = total_size(segments.iter());
     let dirty = segments.iter().filter(is_dirty);
-    let dirty_bytes: u64 = dirty.map(|it| u64::from(it.size())).sum();
+    let dirty_bytes = total_size(dirty);
     let ratio = dirty_bytes as f64 / total_bytes.max(1) as f64;
     let is_overdue = segments.iter().filter(is_dirty).any(|segment| {
         let age_ms = now_ms.map_or(0, |ms| segment.oldest_age_ms(ms));

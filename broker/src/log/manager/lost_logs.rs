@@ -41,7 +41,7 @@ pub(super) fn stored_end_state(
 }
 
 /// Records, durably, that a log which is being recovered may lack acknowledged records at its end.
-pub(in crate::log) fn store_unknown_ends(context: &LogContext) -> Result<(), LogError> {
+pub(in crate::log) fn store_may_lack_end(context: &LogContext) -> Result<(), LogError> {
     // Logs are recovered on several threads.
     let _writing = context.end_state.lock();
     let path = context.stray_dir.with_file_name(UNVERIFIED_FILE);

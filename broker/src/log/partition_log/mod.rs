@@ -47,7 +47,7 @@ use super::error::ReadError;
 use super::health::EndState;
 use super::leader_epochs::LeaderEpochCache;
 use super::read_ahead::ReadStreams;
-use super::segment::{Segment, SegmentFile, SegmentListener, SegmentListenerCell};
+use super::segment::{Segment, SegmentFile, SegmentListener, SegmentListenerCell, total_size};
 use super::state::{AppendSize, LogState, MaintenanceState, PurgeState};
 use super::types::{AppendObserver, LogListener, LogOffsets, ProducerState};
 use crate::wal::{Admission, WalFile};
@@ -301,7 +301,7 @@ impl Log {
     /// The size of the segments on this disk.
     pub fn size_bytes(&self) -> u64 {
         let state = self.state.lock();
-        state.segments().iter().map(|it| u64::from(it.size())).sum()
+        total_size(state.segments())
     }
 
     #[cfg(test)]

@@ -11,7 +11,7 @@ use super::Log;
 use crate::log::error::{AppendError, LogError};
 use crate::log::producer_state::ProducerReset;
 use crate::log::segment::index::IndexTarget;
-use crate::log::segment::{ReadSource, Segment};
+use crate::log::segment::{ReadSource, Segment, total_size};
 use crate::log::state::LogState;
 use crate::log::types::{OpenTransaction, ProducerState, RemoteBounds, SegmentSummary};
 use crate::wal::Admission;
@@ -70,7 +70,7 @@ impl Log {
             if offset >= segments[0].end() {
                 return 0;
             }
-            let bytes: u64 = segments.iter().map(|it| u64::from(it.size())).sum();
+            let bytes = total_size(segments.iter());
             (segments[0].clone(), offset, bytes)
         };
         bytes - self.bytes_before(&first, offset)

@@ -3,7 +3,6 @@
 use chronik_base::ids::Offset;
 
 use super::Log;
-use super::truncate::total_size;
 use crate::log::checkpoint::LogCheckpoint;
 use crate::log::deletion::{self, TruncationReason};
 use crate::log::error::LogError;
@@ -11,7 +10,7 @@ use crate::log::files::sync_folder;
 use crate::log::leader_epochs::LeaderEpochCache;
 use crate::log::local_start_file::LocalStartFile;
 use crate::log::producer_state::ProducerStateManager;
-use crate::log::segment::{Segment, remove_segment_files};
+use crate::log::segment::{Segment, remove_segment_files, total_size};
 use crate::log::state::{LogState, MaintenanceState};
 
 /// Where an empty log begins, and what it knows of the records before, which are in the object store.

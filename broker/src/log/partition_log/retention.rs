@@ -12,7 +12,7 @@ use crate::log::context::LogCounters;
 use crate::log::deletion::StartReason;
 use crate::log::error::LogError;
 use crate::log::files::{self, DELETED_SUFFIX};
-use crate::log::segment::{Segment, remove_index_files, remove_segment_files};
+use crate::log::segment::{Segment, remove_index_files, remove_segment_files, total_size};
 use crate::log::state::{AppendState, LogState};
 #[cfg(any(test, feature = "testing"))]
 use crate::planted_bugs::{PlantedBug, is_planted};
@@ -125,7 +125,7 @@ impl Log {
             return false;
         };
         let rest = state.segments().iter().filter(|it| it.end() > start);
-        let rest_bytes: u64 = rest.map(|it| u64::from(it.size())).sum();
+        let rest_bytes = total_size(rest);
         if config.retention_bytes.is_some_and(|it| rest_bytes >= it) {
             return false;
         }

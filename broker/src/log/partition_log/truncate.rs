@@ -14,7 +14,7 @@ use crate::log::error::LogError;
 use crate::log::files;
 use crate::log::producer_state::{ProducerStateManager, replay_producer_state};
 use crate::log::segment::index::IndexTarget;
-use crate::log::segment::{ReadSource, Segment, first_hole, remove_segment_files};
+use crate::log::segment::{ReadSource, Segment, first_hole, remove_segment_files, total_size};
 use crate::log::set_aside;
 use crate::log::state::{LogState, MaintenanceState};
 use crate::log::types::LogOffsets;
@@ -309,10 +309,6 @@ impl Log {
         );
         Ok(truncated)
     }
-}
-
-pub(super) fn total_size(segments: &[Segment]) -> u64 {
-    segments.iter().map(|it| u64::from(it.size())).sum()
 }
 
 /// The number of segments that remain after a truncation to `to`. The first one always does,

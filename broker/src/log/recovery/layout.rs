@@ -13,7 +13,7 @@ use crate::log::deletion::SetAsideReason;
 use crate::log::error::LogError;
 use crate::log::files;
 use crate::log::health::EndState;
-use crate::log::manager::lost_logs::store_unknown_ends;
+use crate::log::manager::lost_logs::store_may_lack_end;
 use crate::log::segment::{SegmentFile, remove_segment_files};
 use crate::log::set_aside::{self, SetAside};
 
@@ -211,7 +211,7 @@ impl Recovery<'_> {
         reason: SetAsideReason,
     ) -> Result<(), LogError> {
         if reason == SetAsideReason::Unexplained && self.found.end_state != EndState::MayLackEnd {
-            store_unknown_ends(self.context)?;
+            store_may_lack_end(self.context)?;
             self.found.end_state = EndState::MayLackEnd;
         }
         let mut all = self.context.set_aside_by_recovery.lock();

@@ -324,6 +324,11 @@ impl Segment {
     }
 }
 
+/// The bytes of these segments' batches.
+pub(crate) fn total_size<'a>(segments: impl IntoIterator<Item = &'a Segment>) -> u64 {
+    segments.into_iter().map(|it| u64::from(it.size())).sum()
+}
+
 /// Where the first hole begins that has any of these offsets.
 pub(crate) fn first_hole(segments: &[Segment], offsets: Range<Offset>) -> Option<Offset> {
     let holes = segments.iter().flat_map(Segment::holes);

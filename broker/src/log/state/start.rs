@@ -4,7 +4,7 @@ use chronik_base::ids::Offset;
 
 use super::LogState;
 use crate::log::deletion::{self, LOCAL_RETENTION, StartReason};
-use crate::log::segment::Segment;
+use crate::log::segment::{Segment, total_size};
 
 impl LogState {
     /// Moves the log start to the one in the metadata, as far as this replica has come.
@@ -67,7 +67,6 @@ impl LogState {
     /// The size of the segments whose last records go when the local start moves to `to`.
     fn bytes_freed_by(&self, to: Offset) -> u64 {
         let segments = self.segments.iter().take_while(|it| it.end() <= to);
-        let freed = segments.filter(|it| it.end() > self.local_start);
-        freed.map(|it| u64::from(it.size())).sum()
+        total_size(segments.filter(|it| it.end() > self.local_start))
     }
 }
