@@ -33,6 +33,7 @@ pub const DELETION_REASONS: &[&str] = &[
     SetAsideReason::Unexplained.name(),
     SetAsideReason::Damaged.name(),
     SET_ASIDE_LIMIT,
+    NO_OBJECT_STORE,
 ];
 
 /// Records of a tiered topic leave the disk, because the object store has them.
@@ -42,6 +43,8 @@ pub(super) const COMPACTION: &str = "compaction";
 pub(super) const STRAY: &str = "stray";
 /// Bytes that were set aside are deleted to make room for newer ones.
 pub(super) const SET_ASIDE_LIMIT: &str = "set_aside_limit";
+/// A leader without an object store gives up the remote log, which its own log may not continue.
+pub(crate) const NO_OBJECT_STORE: &str = "no_object_store";
 
 /// Why the log start moves forward.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

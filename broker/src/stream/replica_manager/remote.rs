@@ -3,13 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::deletion::{self, Amount};
 use chronik_base::ids::{LeaderEpoch, TopicPartition};
 use chronik_base::io::blocking;
 use chronik_base::io::rate_limited_log::RateLimitedLog;
 use tokio::sync::watch;
 
 use super::ReplicaManager;
-use crate::log::RemotePolicy;
+use crate::log::{NO_OBJECT_STORE, RemotePolicy};
 use crate::metadata::propose::propose_each;
 use crate::metadata::{
     Command, Image, LeaderRecovery, MAX_REMOTE_COMMITS, MetadataPlane, RemoteChange, RemoteCommit,
@@ -90,7 +91,7 @@ pub async fn skip_recoveries(manager: Arc<ReplicaManager>, metadata: Arc<dyn Met
             changes.changed().await.expect("the manager has the sender");
             continue;
         }
-        let mut commits = Vec::new();
+        let mut skipped = Vec::new();
         for recovery in recoveries {
             if let Err(error) = recovery.keep_local_log().await {
                 if let Some(line) = FAILURES.line() {
@@ -99,13 +100,20 @@ pub async fn skip_recoveries(manager: Arc<ReplicaManager>, metadata: Arc<dyn Met
                 }
                 continue;
             }
-            commits.extend(skipping_commits(&recovery));
+            skipped.push(recovery);
         }
-        if !commits.is_empty() {
+        if !skipped.is_empty() {
+            let commits = skipped.iter().flat_map(skipping_commits).collect();
             let reply = propose_each(&*metadata, Command::CommitRemoteLogs(commits));
             // The next image shows the outcome.
             let reply = tokio::time::timeout(REPLY_TIMEOUT, reply).await;
             tracing::debug!(?reply, "proposed to lead without a recovery");
+            if let Ok(Ok(outcomes)) = reply {
+                let each = skipped.iter().zip(outcomes.chunks(2));
+                for (recovery, _) in each.filter(|it| it.1.iter().all(Result::is_ok)) {
+                    count_given_up(recovery);
+                }
+            }
         }
         tokio::time::sleep(RETRY_DELAY).await;
     }
@@ -123,4 +131,16 @@ fn skipping_commits(recovery: &LogRecovery) -> [RemoteCommit; 2] {
         leader_epoch: recovery.epoch(),
         change,
     })
+}
+
+fn count_given_up(recovery: &LogRecovery) {
+    let (partition, remote) = (recovery.partition(), recovery.remote_log());
+    let amount = Amount {
+        items: remote.next_offset().since(remote.log_start),
+        bytes: remote.bytes,
+    };
+    if amount.items > 0 {
+        deletion::count(NO_OBJECT_STORE, amount);
+        tracing::warn!(topic = %partition.topic(), partition = %partition.index(), reason = NO_OBJECT_STORE, offsets = amount.items, "gave up the remote log; the existing backups keep its records");
+    }
 }
