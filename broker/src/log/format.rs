@@ -14,6 +14,8 @@ pub(super) enum FormatFeature {
     CheckpointCopy,
     /// A checkpoint says where it may lack segments, so that any other file is known as a leftover.
     UnlistedSegments,
+    /// The seal tells that the checkpoint had a copy.
+    SealOfCopy,
 }
 
 impl FormatFeature {
@@ -21,7 +23,7 @@ impl FormatFeature {
         match self {
             Self::PurgedEnds => 4,
             Self::CheckpointCopy => 5,
-            Self::UnlistedSegments => 6,
+            Self::UnlistedSegments | Self::SealOfCopy => 6,
         }
     }
 }

@@ -124,13 +124,7 @@ impl LogManager {
             .exists(&in_capitals)
             .map_err(LogError::io("looking for", &in_capitals))?;
         let path = data_dir.join(CHECKPOINT_FILE);
-        let loaded = seal::load_checkpoint(&*disk, &path, clean_shutdown)?;
-        let checkpoint_status = match loaded {
-            None => CheckpointStatus::Missing,
-            Some(_) if clean_shutdown => CheckpointStatus::CleanShutdown,
-            Some(_) => CheckpointStatus::Valid,
-        };
-        let loaded = loaded.unwrap_or_default();
+        let (loaded, checkpoint_status) = seal::load_checkpoint(&*disk, &path, clean_shutdown)?;
         let copy_path = super::checkpoint::copy_path(&path);
         let has_copy = disk
             .exists(&copy_path)

@@ -220,12 +220,16 @@ impl Check<'_> {
             return Checkpoint::new();
         };
         if self.is_clean {
-            let is_outdated = seal::is_outdated(&**self.disk, path, &loaded);
-            if self.report.unless_failed(path, is_outdated) == Some(true) {
-                let what = "not that of the last shutdown; without it, lost files and lost ends of segments are not noticed";
-                self.report.add(FindingKind::Rebuildable, path, what);
-                return Checkpoint::new();
-            }
+            let check = seal::check_seal(&**self.disk, path, &loaded);
+            let what = match self.report.unless_failed(path, check) {
+                None | Some(seal::SealCheck::Accepted) => return loaded,
+                Some(seal::SealCheck::Outdated) => {
+                    "not that of the last shutdown; without it, lost files and lost ends of segments are not noticed"
+                }
+                Some(seal::SealCheck::OutdatedBesideCopy) => "not that of the last shutdown",
+            };
+            self.report.add(FindingKind::Rebuildable, path, what);
+            return Checkpoint::new();
         }
         loaded
     }
@@ -323,7 +327,8 @@ impl Check<'_> {
             let holes = holes.map_or(&[][..], Vec::as_slice);
             let checked = self.segment(&**disk, &path, content, segment, holes);
             self.report.unless_failed(&path, checked);
-            let known = log.segments.iter().find(|it| it.base == segment.base);
+            let known = (log.segments).binary_search_by_key(&segment.base, |it| it.base);
+            let known = known.ok().map(|at| &log.segments[at]);
             self.indexes(folder, segment.base, known);
         }
         let snapshots = offsets_of(".snapshot").chain(log.producer_snapshot);

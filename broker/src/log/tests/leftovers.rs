@@ -189,6 +189,40 @@ fn an_older_checkpoint_after_a_crash_costs_no_later_segment() {
     assert_eq!(log.damage().ranges, Vec::from_iter(Some(deleted)));
 }
 
+/// A log of 40 keys that is stopped cleanly, and whose named files are put back from when it had 30.
+fn stopped_with_older(names: &[&str]) -> (SimDisk, Offset) {
+    let (node, log) = start();
+    (0..30).for_each(|key| put(&node, &log, key, Some(b"v")));
+    node.manager.checkpoint(false).expect("checkpointed");
+    let older = Damage::Restore(node.disk.copy());
+    (30..40).for_each(|key| put(&node, &log, key, Some(b"v")));
+    let second_segment = log.state().segments()[1].base();
+    let disk = stop(&node, true);
+    for name in names {
+        disk.damage(Path::new(name), &older).expect("restored");
+    }
+    (disk, second_segment)
+}
+
+#[test]
+fn a_segment_that_is_missing_beside_older_checkpoints_is_no_gap_of_compaction() {
+    let both = ["data/log-checkpoint", "data/log-checkpoint.copy"];
+    for names in [&both[..1], &both[1..], &both[..]] {
+        let (disk, _) = stopped_with_older(names);
+        let log = Node::try_start(disk, true).expect("starts").log(config());
+        assert_eq!((read_all(&log).len(), log.is_damaged()), (40, false));
+
+        let (disk, base) = stopped_with_older(names);
+        (disk.remove_file(&segment_path(folder(), base))).expect("there");
+        let findings = verify(&disk, true);
+        let is_reported = findings.iter().any(|it| it.kind == FindingKind::Damaged);
+        assert!(is_reported, "{names:?}: {findings:?}");
+        let log = Node::try_start(disk, true).expect("starts").log(config());
+        let holes: Vec<_> = log.damage().ranges.iter().map(|it| it.start).collect();
+        assert_eq!(holes, [base], "{names:?}");
+    }
+}
+
 #[test]
 fn a_log_that_ends_below_its_recovery_point_is_damaged() {
     let (node, log) = start();
