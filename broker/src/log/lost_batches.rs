@@ -82,9 +82,26 @@ pub(super) struct OpenTransactions {
     producers: BTreeMap<ProducerId, Option<LastBatch>>,
     /// Those of earlier segments are only looked up when something is given up.
     has_earlier: bool,
+    /// The aborted transactions of the copies, by their markers. A log that got a marker when compaction
+    /// had removed its records knows nothing of that transaction.
+    copied_aborts: BTreeMap<Offset, AbortedTransaction>,
 }
 
 impl OpenTransactions {
+    /// Notes the aborted transactions of a piece that begins at `from`, and forgets those that end before.
+    pub(super) fn note_copied_aborts(&mut self, aborted: &[AbortedTransaction], from: Offset) {
+        self.copied_aborts = self.copied_aborts.split_off(&from);
+        for it in aborted {
+            let known = self.copied_aborts.entry(it.last).or_insert(*it);
+            *known = known.merge(*it);
+        }
+    }
+
+    /// The transaction that the marker at this offset has aborted in a copy.
+    pub(super) fn copied_abort(&self, marker: Offset) -> Option<AbortedTransaction> {
+        self.copied_aborts.get(&marker).copied()
+    }
+
     pub(super) fn add(&mut self, header: &BatchHeader) {
         let epoch = ProducerEpoch::try_from(header.producer_epoch).ok();
         let Some((producer, epoch)) = header.producer().zip(epoch) else {
@@ -106,7 +123,10 @@ impl OpenTransactions {
         lost: &Range<Offset>,
     ) -> Result<BTreeMap<Offset, Substitute>, ReadError> {
         self.add_earlier(log, base)?;
-        let known = Outcomes::of(log, lost);
+        let mut known = Outcomes::of(log, lost);
+        for (_, copied) in self.copied_aborts.range(lost.start..) {
+            known.add_abort(*copied);
+        }
         let mut batches = BTreeMap::new();
         // Of the others no record is left.
         let aborted = known.aborted.values().filter(|it| it.first < lost.start);
@@ -216,6 +236,15 @@ impl Outcomes {
         Self {
             producers: state.producers().clone(),
             aborted,
+        }
+    }
+
+    fn add_abort(&mut self, new: AbortedTransaction) {
+        let first = self.aborted.entry(new.producer_id).or_insert(new);
+        if new.last == first.last {
+            *first = first.merge(new);
+        } else if new.last < first.last {
+            *first = new;
         }
     }
 

@@ -53,7 +53,7 @@ pub struct LogPiece {
     pub batches: Bytes,
     /// The log has no other batches between the requested offset and this one.
     pub end: Offset,
-    /// The transactions that these batches abort.
+    /// The aborted transactions that overlap these batches. Their markers may come later.
     pub aborted: Vec<AbortedTransaction>,
 }
 
@@ -181,15 +181,11 @@ impl Log {
             return Err(LogError::Replaced(self.folder().to_owned()).into());
         }
         let mut aborted = Vec::new();
-        for segment in state
-            .segments_from(from)
-            .iter()
-            .take_while(|it| it.base() < end)
-        {
-            segment.aborted().read(|all| {
-                let below = |offset| all.partition_point(|it| it.last < offset);
-                aborted.extend_from_slice(&all[below(from)..below(end)]);
-            });
+        for segment in state.segments_from(from) {
+            let has_all = (segment.aborted()).for_overlapping(from, end, |it| aborted.push(*it));
+            if has_all {
+                break;
+            }
         }
         Ok(LogPiece {
             batches: read.data.into_iter().next().unwrap_or_default(),
@@ -446,21 +442,21 @@ impl SegmentRewrite {
 
     fn add(&mut self, piece: &LogPiece, is_own: bool) -> Result<(), LogError> {
         let end = piece.end.min(self.end);
+        if !is_own {
+            self.transactions
+                .note_copied_aborts(&piece.aborted, self.next);
+        }
         for (header, batch) in self.log.batches_within(piece, self.new.end()..end)? {
             if !is_own {
                 self.copied_bytes += batch.len();
                 self.log.state().add_repaired(self.old.base(), &header);
             }
-            let copied = piece.aborted.iter().find(|it| it.last == header.base());
-            let aborted = match (self.old.aborted().find(header.base()), copied) {
-                // The copy that is less compacted has earlier records of the transaction.
-                (Some(own), Some(copied)) => Some(AbortedTransaction {
-                    first: own.first.min(copied.first),
-                    last_stable: own.last_stable.min(copied.last_stable),
-                    ..own
-                }),
-                (own, copied) => own.or(copied.copied()),
-            };
+            let own = self.old.aborted().find(header.base());
+            let copied = self.transactions.copied_abort(header.base());
+            let aborted = own
+                .into_iter()
+                .chain(copied)
+                .reduce(AbortedTransaction::merge);
             self.write(&header, &batch, aborted)?;
         }
         self.next = self.next.max(end);
@@ -505,6 +501,7 @@ impl SegmentRewrite {
         self.transactions.add(header);
         if let Some(aborted) = aborted.filter(|_| header.is_control() && header.count > 0) {
             self.new.aborted_mut().push(aborted);
+            self.log.state().note_aborted();
         }
         Ok(())
     }

@@ -53,7 +53,7 @@ impl RemoteReader {
                 within.extend_from_slice(batch);
             }
         }
-        let aborted = (index.aborted.iter()).filter(|it| (from..end).contains(&it.last));
+        let aborted = (index.aborted.iter()).filter(|it| it.first < end && from <= it.last);
         let aborted = aborted.map(|it| AbortedTransaction {
             producer_id: it.producer_id,
             first: it.first,

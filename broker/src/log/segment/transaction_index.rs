@@ -41,6 +41,15 @@ impl AbortedTransaction {
         [self.producer_id.get(), first, last, self.last_stable.get()].map(i64::to_le_bytes)
     }
 
+    /// Combines what two logs know of one transaction. The one that is less compacted has earlier records.
+    pub(crate) fn merge(self, other: Self) -> Self {
+        Self {
+            first: self.first.min(other.first),
+            last_stable: self.last_stable.min(other.last_stable),
+            ..self
+        }
+    }
+
     /// `None` if a field is negative.
     pub fn decode(entry: &[u8; ENTRY_BYTES]) -> Option<Self> {
         let field = |at: usize| i64::from_le_bytes(entry.as_chunks().0[at]);
@@ -134,10 +143,20 @@ impl TransactionIndex {
         upto: Offset,
         found: &mut Vec<(ProducerId, Offset)>,
     ) -> bool {
+        self.for_overlapping(from, upto, |it| found.push((it.producer_id, it.first)))
+    }
+
+    /// Like `collect`, with the whole entries.
+    pub(crate) fn for_overlapping(
+        &self,
+        from: Offset,
+        upto: Offset,
+        mut visit: impl FnMut(&AbortedTransaction),
+    ) -> bool {
         self.read(|entries| {
             for aborted in &entries[entries.partition_point(|aborted| aborted.last < from)..] {
                 if aborted.first < upto {
-                    found.push((aborted.producer_id, aborted.first));
+                    visit(aborted);
                 }
                 if aborted.last_stable >= upto {
                     return true;

@@ -54,6 +54,8 @@ struct Repair<'a> {
     sources: Vec<Source>,
     /// Whether any of the copies may be.
     is_compacted: bool,
+    /// Whether the object store has a copy.
+    is_uploaded: bool,
     /// Records below are deleted, or in the object store.
     local_start: Offset,
     /// What may be given up.
@@ -167,6 +169,7 @@ impl Repairs {
             partition,
             sources,
             is_compacted,
+            is_uploaded: store.is_some(),
             own,
             local_start: log.offsets().local_start,
             accepted: accepted
@@ -235,7 +238,12 @@ impl Repair<'_> {
     ) -> Result<bool, RepairError> {
         for (at, segment) in segments.iter().enumerate().filter(|it| is_damaged(it.1)) {
             self.prefer_source_of(segment);
-            let repaired = match self.patch(segment).await {
+            let patched = if self.may_have_older_values_before(segment) {
+                Ok(false)
+            } else {
+                self.patch(segment).await
+            };
+            let repaired = match patched {
                 Ok(false) => self.replace(segments, at, false).await,
                 patched => patched,
             };
@@ -253,6 +261,15 @@ impl Repair<'_> {
             }
         }
         Ok(false)
+    }
+
+    /// Whether an interrupted repair from the store may have put values into earlier segments whose
+    /// tombstones this one had purged. A replica's copy of the hole would lack those too.
+    fn may_have_older_values_before(&self, segment: &SegmentHoles) -> bool {
+        let start = segment.offsets.start;
+        self.is_uploaded
+            && self.own.cleaned_end.max(self.local_start) < start
+            && start < self.own.purged_end
     }
 
     /// Like `fill`, for a compacted log with a copy in the store. That copy is used only if the replicas

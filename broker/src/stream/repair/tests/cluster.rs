@@ -52,6 +52,8 @@ struct Network {
     copied_bytes: AtomicU64,
     /// The log that has the batches of the object store.
     store: Mutex<Option<Arc<Log>>>,
+    /// How many more reads the object store answers. `None` if it answers all.
+    store_reads_left: Mutex<Option<u64>>,
 }
 
 impl ReplicaPeers for Network {
@@ -105,6 +107,12 @@ impl ReplicaPeers for Network {
         _: ManifestLocation,
         offsets: std::ops::Range<Offset>,
     ) -> BoxFuture<'_, Result<LogPiece, String>> {
+        if let Some(left) = &mut *self.store_reads_left.lock() {
+            let Some(rest) = left.checked_sub(1) else {
+                return Box::pin(std::future::ready(Err("it is down".to_owned())));
+            };
+            *left = rest;
+        }
         let store = self.store.lock().clone().expect("there is a store");
         let piece = store.read_piece(offsets.start, 250);
         Box::pin(std::future::ready(piece.map_err(|it| it.to_string())))
@@ -327,6 +335,17 @@ impl Cluster {
         self.append_to(&(0..self.disks.len()).collect::<Vec<_>>(), batches);
     }
 
+    /// Lets a replica of this or another cluster catch up with one of this cluster.
+    pub(super) fn copy_log(&self, from: usize, target: &Self, to: usize) {
+        let (source, log) = (self.log(from), target.log(to));
+        while log.offsets().log_end < source.offsets().log_end {
+            let end = log.offsets().log_end;
+            let piece = source.read_piece(end, 1).expect("it is intact");
+            (log.append_as_follower(end, piece.batches, Admission::unbounded())).expect("appended");
+        }
+        target.logs(to).wal().sync_all().expect("synced");
+    }
+
     /// Lets the object store have the batches of another log, up to its present end.
     pub(super) fn upload(&self, copy: Arc<Log>) {
         for command in claim_commands() {
@@ -357,6 +376,15 @@ impl Cluster {
         }]));
         assert_eq!(outcome, Outcome::Partitions(vec![Ok(())]));
         *self.network.store.lock() = Some(copy);
+    }
+
+    /// Lets the object store fail after so many more reads.
+    pub(super) fn limit_store_reads(&self, reads: u64) {
+        *self.network.store_reads_left.lock() = Some(reads);
+    }
+
+    pub(super) fn is_store_down(&self) -> bool {
+        *self.network.store_reads_left.lock() == Some(0)
     }
 
     pub(super) fn compact(&self, at: usize) {

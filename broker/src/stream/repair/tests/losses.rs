@@ -28,13 +28,7 @@ async fn accept_loss(cluster: &Cluster) {
 /// A new replica that has copied the log of a node.
 async fn moved(cluster: &Cluster, at: usize) -> Cluster {
     let new = Cluster::start(1, plain()).await;
-    let (source, log) = (cluster.log(at), new.log(0));
-    while log.offsets().log_end < source.offsets().log_end {
-        let end = log.offsets().log_end;
-        let piece = source.read_piece(end, 1).expect("it is intact");
-        (log.append_as_follower(end, piece.batches, Admission::unbounded())).expect("appended");
-    }
-    new.logs(0).wal().sync_all().expect("synced");
+    cluster.copy_log(at, &new, 0);
     new
 }
 
@@ -60,6 +54,35 @@ async fn rule_22_a_lost_commit_marker_is_written_again_on_each_replica() {
             assert_eq!(offsets(&new, 0, 0).0, [0, 1], "node {at} of {nodes}");
             let offsets = new.log(0).offsets();
             assert_eq!(offsets.last_stable, offsets.log_end);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_22_aborted_records_that_a_repair_brings_back_stay_aborted() {
+    for is_own_marker_lost in [true, false] {
+        let cluster = Cluster::start(2, compacted()).await;
+        cluster.append(&numbered(0..1));
+        cluster.append_to(&[0], &[in_transaction(7, 0)]);
+        // Like a replica that has copied a compacted log, this one gets only the transaction's marker.
+        let filler = BatchBuilder::new(Compression::None).record(1000, None, Some(&[0; 20]));
+        cluster.append_to(&[1], &[filler.build()]);
+        cluster.append(&[marker(7, TransactionResult::Abort)]);
+        cluster.append(&numbered(3..4));
+        flip(&cluster, 0, 2, 70, 0);
+        flip(&cluster, 1, 1, 70, 0);
+        if is_own_marker_lost {
+            flip(&cluster, 1, 2, 58, 0);
+            accept_loss(&cluster).await;
+        } else {
+            (0..2).for_each(|at| cluster.scrub(at));
+            cluster.until("repair", Cluster::is_intact).await;
+        }
+        for at in 0..2 {
+            let context = format!("node {at}, {is_own_marker_lost}");
+            assert_eq!(offsets(&cluster, at, 0).0, [0, 3], "{context}");
+            let new = moved(&cluster, at).await;
+            assert_eq!(offsets(&new, 0, 0).0, [0, 3], "{context}");
         }
     }
 }

@@ -11,6 +11,13 @@ use super::cluster::Record;
 use super::*;
 use crate::log::files::{offset_of, read_small};
 
+/// `SEEDS` seeds from `SEED` on, or else the first ones of a short or a long run.
+pub(super) fn seeds(short: u64, long: u64) -> std::ops::Range<u64> {
+    let number = |name| std::env::var(name).map(|it| it.parse::<u64>().expect("a number"));
+    let first = number("SEED").unwrap_or(0);
+    first..first + number("SEEDS").unwrap_or(short_or_long(short, long))
+}
+
 /// Keyed records, tombstones, and transactions that overlap. None is left open.
 pub(super) fn random_batches(rng: &Rng, sequences: &mut [i32; 2], counter: &mut u32) -> Vec<Bytes> {
     let (mut batches, mut is_open) = (Vec::new(), [false; 2]);
@@ -219,10 +226,7 @@ async fn a_batch_that_has_moved_within_its_gaps_keeps_its_order_and_content() {
 
 #[tokio::test(start_paused = true)]
 async fn rule_22_any_damage_of_one_replica_is_repaired_in_each_seed() {
-    let first = std::env::var("SEED").map_or(0, |it| it.parse().expect("a number"));
-    let count =
-        std::env::var("SEEDS").map_or(short_or_long(40, 2000), |it| it.parse().expect("a number"));
-    for seed in first..first + count {
+    for seed in seeds(40, 2000) {
         run_seed(seed).await;
     }
 }

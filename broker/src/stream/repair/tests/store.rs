@@ -1,9 +1,9 @@
 //! Compacted logs that are repaired from the object store, whose copy is compacted more, less or as much.
 
 use chronik_base::io::rng::Rng;
-use chronik_base::testing::short_or_long;
 
-use super::random::{random_batches, table};
+use super::cluster::Record;
+use super::random::{random_batches, seeds, table};
 use super::*;
 
 fn tombstone(key: i64) -> Bytes {
@@ -53,24 +53,79 @@ async fn rule_22_a_store_that_lacks_a_purged_tombstone_repairs_nothing() {
     assert!(error.is_none() && !table(&records).contains_key(&b"00"[..]));
 }
 
-async fn run_seed(seed: u64) {
-    let rng = Rng::seeded(seed);
-    let cluster = Cluster::start(1, compacted()).await;
+/// Two replicas have copied the log of a third, which is down, after it had purged the tombstone of key 2.
+/// The store has the key's value, and its tombstone after a gap in the replicas' second segment.
+async fn with_copied_logs() -> (Cluster, Cluster) {
+    let mut cluster = Cluster::start(3, compacted()).await;
+    let mut config = compacted();
+    config.segment_bytes /= 2;
+    let store = Cluster::start(1, config).await;
+    let mut batches: Vec<_> = (0..40).map(|it| keyed(it, it)).collect();
+    (batches[13], batches[15]) = (keyed(13, 14), tombstone(2));
+    for part in batches.chunks(25) {
+        cluster.append_to(&[2], part);
+        cluster.compact(2);
+    }
+    assert!(cluster.log(2).purged_end() > Offset::new(15));
+    for at in 0..2 {
+        cluster.copy_log(2, &cluster, at);
+        cluster.logs(at).close().expect("checkpointed");
+    }
+    cluster.stop(2, Stop::Clean);
+    store.append(&batches[..16]);
+    store.compact(0);
+    store.append(&batches[16..]);
+    cluster.upload(store.log(0));
+    (cluster, store)
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_22_a_value_from_the_store_does_not_stay_if_a_replica_finishes_without_its_tombstone()
+{
+    for reads in 1.. {
+        let (mut cluster, _store) = with_copied_logs().await;
+        let expected = cluster.consume(0, 0).0;
+        cluster.stop(1, Stop::Clean);
+        cluster.limit_store_reads(reads);
+        // From the gap to the tombstone's place, which is small enough to be repaired in place.
+        cluster.damage(0, &segment(10), &Damage::Zero(300..500));
+        cluster.scrub(0);
+        let is_over = |it: &Cluster| it.is_store_down() || !it.log(0).is_damaged();
+        cluster.until("the store's failure", is_over).await;
+        if !cluster.log(0).is_damaged() {
+            break;
+        }
+        cluster.restart(1);
+        cluster.until("repair", Cluster::is_intact).await;
+        let records = cluster.consume(0, 0).0;
+        assert_eq!(table(&records), table(&expected), "{reads} reads");
+    }
+}
+
+/// Replicas and a store that have compacted the same random batches at different times, and the
+/// records that were written.
+async fn compacted_copies(rng: &Rng, replicas: usize) -> (Cluster, Cluster, Vec<Record>) {
+    let cluster = Cluster::start(replicas, compacted()).await;
     let store = Cluster::start(1, compacted()).await;
     let model = Cluster::start(1, plain()).await;
     let (mut sequences, mut counter) = ([0; 2], 0);
     for _ in 0..2 + rng.below(5) {
-        let batches = random_batches(&rng, &mut sequences, &mut counter);
+        let batches = random_batches(rng, &mut sequences, &mut counter);
         model.append(&batches);
-        for copy in [&cluster, &store] {
+        for (copy, nodes) in [(&cluster, replicas), (&store, 1)] {
             copy.append(&batches);
-            if rng.below(2) == 0 {
-                copy.compact(0);
+            for at in (0..nodes).filter(|_| rng.below(2) == 0) {
+                copy.compact(at);
             }
         }
     }
     cluster.logs(0).close().expect("checkpointed");
     cluster.upload(store.log(0));
+    (cluster, store, model.consume(0, 0).0)
+}
+
+/// Damages a segment of the first replica, and describes how.
+fn damage_a_segment(cluster: &Cluster, rng: &Rng) -> String {
     let segments = cluster.segments(0);
     let (path, length) = &segments[rng.below(segments.len() as u64) as usize];
     let position = rng.below(*length);
@@ -81,14 +136,17 @@ async fn run_seed(seed: u64) {
     };
     cluster.damage(0, path, &damage);
     cluster.scrub(0);
-    let context = format!("seed {seed}: {damage:?} of {}", path.display());
-    assert!(cluster.log(0).is_damaged(), "{context}");
+    let description = format!("{damage:?} of {}", path.display());
+    assert!(cluster.log(0).is_damaged(), "{description}");
+    description
+}
+
+async fn assert_repaired(cluster: &Cluster, expected: &[Record], context: &str) {
     assert!(cluster.run(Cluster::is_intact).await, "{context}");
-    let expected = model.consume(0, 0).0;
     for step in 0..3 {
         let (records, error) = cluster.consume(0, 0);
         assert!(error.is_none(), "{context}: {error:?}");
-        assert_eq!(table(&records), table(&expected), "{context}, step {step}");
+        assert_eq!(table(&records), table(expected), "{context}, step {step}");
         let wrong = records.iter().find(|it| !expected.contains(it));
         assert_eq!(wrong, None, "{context}, step {step}");
         cluster.compact(0);
@@ -97,7 +155,33 @@ async fn run_seed(seed: u64) {
 
 #[tokio::test(start_paused = true)]
 async fn rule_22_the_only_replica_of_a_compacted_log_is_repaired_from_the_store_in_each_seed() {
-    for seed in 0..short_or_long(100, 3000) {
-        run_seed(seed).await;
+    for seed in seeds(100, 3000) {
+        let rng = Rng::seeded(seed);
+        let (cluster, _store, expected) = compacted_copies(&rng, 1).await;
+        let context = format!("seed {seed}: {}", damage_a_segment(&cluster, &rng));
+        assert_repaired(&cluster, &expected, &context).await;
+    }
+}
+
+/// The store fails in the middle of a repair, up to three times, and then a replica finishes it.
+async fn interrupt_repair(seed: u64) {
+    let rng = Rng::seeded(seed);
+    let (mut cluster, _store, expected) = compacted_copies(&rng, 2).await;
+    cluster.stop(1, Stop::Clean);
+    let context = format!("seed {seed}: {}", damage_a_segment(&cluster, &rng));
+    for _ in 0..=rng.below(3) {
+        cluster.limit_store_reads(rng.below(60));
+        let is_over = |it: &Cluster| it.is_store_down() || !it.log(0).is_damaged();
+        assert!(cluster.run(is_over).await, "{context}");
+    }
+    cluster.limit_store_reads(0);
+    cluster.restart(1);
+    assert_repaired(&cluster, &expected, &context).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_22_a_replica_finishes_an_interrupted_repair_from_the_store_in_each_seed() {
+    for seed in seeds(30, 3000) {
+        interrupt_repair(seed).await;
     }
 }
