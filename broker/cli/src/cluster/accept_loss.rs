@@ -210,7 +210,7 @@ fn consequences(loss: &DamagedPartition) -> String {
         let (node, offsets) = (it.node, it.offsets_text());
         match it.state() {
             DamageState::MayLackEnd => format!(
-                "  node {node} leads with the log that it has; other replicas delete any records beyond its end\n"
+                "  node {node} leads with the log that it has; other replicas delete any records beyond its end, and uploads whose objects or manifest are lost are given up\n"
             ),
             DamageState::Conflict => format!(
                 "  node {node} deletes the committed offsets {offsets}, which its leader lacks\n"

@@ -23,6 +23,7 @@ const DAMAGED_COPY: &str = "damaged_copy";
 const OLD_SIGN_OF_LIFE: &str = "old_sign_of_life";
 const REMOTE_RETENTION: &str = "remote_retention";
 const REMOTE_LOG_START: &str = "remote_log_start";
+const DIVERGED_LOG: &str = "diverged_log";
 const UPLOADS_OFF: &str = "uploads_off";
 const LOST_MANIFEST: &str = "lost_manifest";
 const PREFIX_GIVEN_UP: &str = "prefix_given_up";
@@ -37,6 +38,7 @@ pub const DELETION_REASONS: &[&str] = &[
     OLD_SIGN_OF_LIFE,
     REMOTE_RETENTION,
     REMOTE_LOG_START,
+    DIVERGED_LOG,
     UPLOADS_OFF,
     LOST_MANIFEST,
     PREFIX_GIVEN_UP,

@@ -1,5 +1,5 @@
-//! Records leave a remote log when Raft commits a higher log start, or forgets the log. Their objects stay
-//! for as long as a backup needs them.
+//! Records leave a remote log when Raft commits a higher log start or other records in their place, or
+//! forgets the log. Their objects stay for as long as a backup needs them.
 
 use chronik_base::deletion::{self, Amount};
 use chronik_base::ids::Offset;
@@ -8,7 +8,9 @@ use chronik_core::metadata::topic_names::{SCHEMAS_TOPIC, TRANSACTION_STATE_TOPIC
 use chronik_core::metadata::{Image, Refused, RemoteChange, RemoteLog};
 use chronik_core::stream::Partition;
 
-use super::{LOST_MANIFEST, PREFIX_GIVEN_UP, REMOTE_LOG_START, REMOTE_RETENTION, UPLOADS_OFF};
+use super::{
+    DIVERGED_LOG, LOST_MANIFEST, PREFIX_GIVEN_UP, REMOTE_LOG_START, REMOTE_RETENTION, UPLOADS_OFF,
+};
 
 /// Why a leader shortens its remote log, with the evidence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,6 +19,8 @@ pub(crate) enum RecordReason {
     Retention { ms: Option<u64>, bytes: Option<u64> },
     /// The leader's own log has deleted them.
     LeaderLogStart,
+    /// The leader's log has other, later records from this offset on, and its upload replaces the old ones.
+    Diverged { from: Offset },
     /// The topic is neither tiered nor backed up, so the remote log is dropped.
     UploadsOff { is_backup_enabled: bool },
     /// A leader that may be missing its newest records can't read the remote log, so it re-uploads its own.
@@ -35,6 +39,7 @@ impl RecordReason {
         match self {
             Self::Retention { .. } => REMOTE_RETENTION,
             Self::LeaderLogStart => REMOTE_LOG_START,
+            Self::Diverged { .. } => DIVERGED_LOG,
             Self::UploadsOff { .. } => UPLOADS_OFF,
             Self::LostManifest { .. } => LOST_MANIFEST,
         }
@@ -61,6 +66,10 @@ impl RecordReason {
                 !is_drop && (log_start <= offsets.log_start || (has_limits && is_committed))
             }
             Self::LeaderLogStart => !is_drop && is_deleted_locally,
+            Self::Diverged { from } => {
+                let is_later = matches!(change, RemoteChange::Upload { log, .. } if log.last_epoch > remote.uploader_epoch());
+                is_later && is_deleted_locally && from < remote.end
+            }
             Self::LostManifest { is_loss_accepted } => {
                 is_drop && is_deleted_locally && is_loss_accepted && !config.tiering.is_tiered
             }
@@ -92,7 +101,12 @@ pub(crate) async fn delete_records(
         log_start_of(change),
         matches!(change, RemoteChange::Drop { .. }),
     );
-    if log_start <= remote.log_start && !is_drop {
+    let deleted = match reason {
+        RecordReason::Diverged { from } => from.max(remote.log_start)..remote.end,
+        _ if is_drop => remote.log_start..remote.end,
+        _ => remote.log_start..log_start.min(remote.end),
+    };
+    if log_start <= remote.log_start && !is_drop && deleted.is_empty() {
         return commit.await;
     }
     let log = LeaderLog {
@@ -107,17 +121,13 @@ pub(crate) async fn delete_records(
         return Err(Refused::InvalidRemoteLog);
     }
     commit.await?;
-    let end = if is_drop {
-        remote.end
-    } else {
-        log_start.min(remote.end)
-    };
+    let is_everything = deleted == (remote.log_start..remote.end);
     let amount = Amount {
-        items: end.max(remote.log_start).since(remote.log_start),
-        bytes: if end == remote.end { remote.bytes } else { 0 },
+        items: deleted.end.max(deleted.start).since(deleted.start),
+        bytes: if is_everything { remote.bytes } else { 0 },
     };
     deletion::count(name, amount);
-    tracing::info!(%topic, partition = %index, reason = name, offsets = amount.items, %log_start, "deleted records from the remote log");
+    tracing::info!(%topic, partition = %index, reason = name, first_offset = %deleted.start, offsets = amount.items, %log_start, "deleted records from the remote log");
     Ok(())
 }
 

@@ -107,6 +107,17 @@ fn a_remote_log_loses_only_what_has_expired_or_what_its_leader_has_deleted() {
         previous: None,
         log_start: start,
     };
+    let diverged = |from| RecordReason::Diverged {
+        from: Offset::new(from),
+    };
+    let upload = RemoteChange::Upload {
+        previous: None,
+        log: RemoteLog {
+            end,
+            last_epoch: Some(LeaderEpoch::new(1)),
+            ..remote
+        },
+    };
     for (reason, change, config, is_allowed) in [
         (retention(Some(5)), to(100), &tiered, true),
         (retention(Some(5)), to(101), &tiered, false),
@@ -116,6 +127,9 @@ fn a_remote_log_loses_only_what_has_expired_or_what_its_leader_has_deleted() {
         (RecordReason::LeaderLogStart, to(10), &tiered, true),
         (RecordReason::LeaderLogStart, to(50), &tiered, false),
         (RecordReason::LeaderLogStart, drop, &plain, false),
+        (diverged(60), upload, &plain, true),
+        (diverged(80), upload, &plain, false),
+        (diverged(60), drop, &plain, false),
         (off(false), drop, &plain, true),
         (off(true), drop, &plain, false),
         (off(false), drop, &tiered, false),

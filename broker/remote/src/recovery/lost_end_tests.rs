@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use chronik_base::deletion;
 use chronik_base::ids::{Offset, ProducerId};
 use chronik_core::metadata::{Command, Damage, MetadataPlane as _};
 use chronik_core::planted_bugs::{PlantedBug, plant};
@@ -10,6 +11,7 @@ use chronik_core::stream::testing::{NODE, broker_epoch};
 use super::LOST_ON_DISK_TOO;
 use super::tests::{OUTCOMES, markers, orders, start_with_open_transactions};
 use crate::keys;
+use crate::ownership::NotOwner;
 use crate::test_leader::{LeaderSetup, TestLeader, append, local, pass, records};
 use crate::upload::UploadDelay;
 
@@ -29,7 +31,7 @@ fn lose_end(leader: TestLeader, end: i64) -> TestLeader {
     leader
 }
 
-fn accept_loss(leader: &TestLeader) {
+pub(super) fn accept_loss(leader: &TestLeader) {
     let id = orders(leader).id();
     let damage = Damage {
         may_lack_end: true,
@@ -134,6 +136,21 @@ async fn rule_8_without_a_manifest_a_leader_keeps_its_log_once_the_loss_is_accep
     assert_eq!(leader.uploaded(&partition).await.len(), 25_000);
 }
 
+#[tokio::test(start_paused = true)]
+async fn rule_8_a_wrong_url_of_the_store_does_not_let_a_short_log_lead() {
+    let leader = start_with_open_transactions(LeaderSetup::default()).await;
+    for key in leader.bucket.keys(keys::LOGS) {
+        leader.bucket.remove(&key);
+    }
+    let leader = lose_end(leader, 50);
+    drop(leader.ownership.send_replace(Err(NotOwner::Diverged)));
+    pass(MINUTE).await;
+    assert_eq!(orders(&leader).led_epoch(), None);
+    accept_loss(&leader);
+    pass(MINUTE).await;
+    assert!(orders(&leader).led_epoch().is_some());
+}
+
 /// The store has the offsets up to 150. The log has others from 50 on, in so many batches.
 async fn diverged(setup: LeaderSetup, batches: usize) -> TestLeader {
     let leader = setup.start();
@@ -177,9 +194,12 @@ async fn rule_8_a_log_that_an_earlier_release_has_let_diverge_keeps_its_records(
             assert!(matches!(behind, Some(UploadDelay::Failed(_))), "{behind:?}");
             append(&partition, records(2000), 50).await;
         }
+        let replaced = deletion::total("diverged_log").items;
         assert_eq!(leader.back_up(&partition).await, None);
         assert!(leader.uploaded(&partition).await == local(&partition).0);
         assert_eq!(partition.log().uploaded_end(), Offset::new(170));
+        // Other tests count too.
+        assert!(deletion::total("diverged_log").items >= replaced + 100);
     }
 }
 

@@ -11,11 +11,12 @@ use chronik_core::metadata::mirror::{
     LogReset, MirrorChange, MirrorCommand, PartitionChange, PartitionChangeKind,
 };
 use chronik_core::metadata::testing::mirror::{change_mirror, create_mirror, new_mirror_topic};
-use chronik_core::metadata::{Command, MetadataPlane as _};
+use chronik_core::metadata::{BackupCheck, BackupId, Command, LostObject, MetadataPlane as _};
 use chronik_core::stream::Partition;
 use chronik_core::stream::testing::{append_mirrored, stored_batch};
 use tokio::runtime::Handle;
 
+use super::lost_end_tests::accept_loss;
 use crate::test_leader::{LeaderSetup, RETENTION_CHECK_INTERVAL, TestLeader, local, pass, records};
 
 const MINUTE: Duration = Duration::from_mins(1);
@@ -132,4 +133,41 @@ async fn mirror_rule_9_a_tiered_copy_keeps_its_objects_until_the_source_deletes_
     partition.follow_log_start(epoch, start).unwrap();
     pass(3 * RETENTION_CHECK_INTERVAL).await;
     assert_eq!(leader.record(&partition).log_start, start);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_8_a_tiered_log_that_cannot_be_resumed_is_not_dropped_if_the_store_has_lost_its_records()
+ {
+    let leader = start_with(LeaderSetup::tiered());
+    let batches = (0..75).map(|index| stored_batch(&records(1000).build(), 2 * index, 3));
+    copy(&leader, batches.collect()).await;
+    let partition = orders(&leader);
+    assert_eq!(leader.back_up(&partition).await, None);
+    let first = leader.manifest(&partition).await.objects[0];
+    leader.node.command(Command::RecordBackupCheck(BackupCheck {
+        backup: BackupId {
+            timeline: first.id.timeline,
+            index: 1,
+        },
+        time_ms: 0,
+        verified: None,
+        damaged: Vec::new(),
+        lost: vec![LostObject {
+            partition: partition.id(),
+            object: first.id,
+            start: first.start,
+            earlier: None,
+        }],
+    }));
+    let leader = leader.lose_end(&partition, 50);
+    pass(MINUTE).await;
+    let partition = orders(&leader);
+    assert_eq!(partition.led_epoch(), None);
+    assert_eq!(partition.offsets().local_start, Offset::FIRST);
+    let error = leader.recovery.last_error().unwrap();
+    assert!(error.contains("from offset 0 on"), "{error}");
+
+    accept_loss(&leader);
+    pass(MINUTE).await;
+    assert!(partition.led_epoch().is_some());
 }

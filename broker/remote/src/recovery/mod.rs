@@ -79,6 +79,10 @@ enum RecoveryError {
         first: i64,
         last: i64,
     },
+    #[error(
+        "the object store has lost records from offset {0} on that the log still has, and the log would have to be replaced"
+    )]
+    LastCopy(Offset),
     #[error("cannot write the log: {0}")]
     Log(#[from] PartitionError),
     #[error("the end of the recovery was refused: {0}")]
@@ -348,16 +352,18 @@ impl Recovery {
         Ok(())
     }
 
-    /// Whether a leader may serve with the log that it has, as without a store: its remote log went
-    /// with the bucket, and the local one is whole.
+    /// Whether a leader may serve with the log that it has, as without a store, because its remote log
+    /// went with the bucket. A mistyped URL looks the same, so an administrator must have agreed to a loss.
     fn may_skip(&self, attempt: &Attempt, error: &ObjectError) -> bool {
+        let is_loss_allowed = attempt.log.cause() == RecoveryCause::UncleanElection
+            || self.is_loss_accepted(&attempt.log);
         let ownership = self.context.ownership.borrow();
         error.is_lost()
             && ownership
                 .as_ref()
                 .is_err_and(|it| it.is_stopped() && !it.is_undecided())
             && attempt.next.is_none()
-            && !attempt.log.cause().is_restore()
+            && is_loss_allowed
             && !attempt.log.partition().log().config().tiering.is_tiered
     }
 
@@ -470,9 +476,17 @@ impl Recovery {
             (attempt.manifest.as_ref()).is_some_and(|it| attempt.log.is_prefix(&it.epochs));
         // A tiered topic needs no download. A compacted one may have keys whose tombstones are purged.
         let is_resumable = !config.tiering.is_tiered && !config.cleanup_policy.compact;
-        let keeps_records =
-            (is_prefix && is_resumable) || self.is_last_copy(attempt, skips).await?;
-        if is_prefix && keeps_records {
+        let last_copy = if is_prefix && is_resumable {
+            None
+        } else {
+            self.last_copy_start(attempt, skips).await?
+        };
+        // After an unclean election, the administrator has agreed to a loss already.
+        let may_lose = skips || attempt.log.cause() != RecoveryCause::LostEnd;
+        if let Some(start) = last_copy.filter(|_| !is_prefix && !may_lose) {
+            return Err(RecoveryError::LastCopy(start));
+        }
+        if is_prefix && (is_resumable || last_copy.is_some()) {
             let (next, open) = attempt.log.resume().await?;
             (attempt.next, attempt.aborted) = (Some(next), open);
         } else {
@@ -483,9 +497,13 @@ impl Recovery {
         Ok(())
     }
 
-    /// Whether the store has lost records that the log may have. To find out, this reads the remote log of a
-    /// topic that is not tiered. Its lost objects are an error, unless `skips`.
-    async fn is_last_copy(&self, attempt: &mut Attempt, skips: bool) -> Result<bool, ObjectError> {
+    /// The first offset that the store has lost and the log may have. To find out, this reads the remote log
+    /// of a topic that is not tiered. Its lost objects are an error, unless `skips`.
+    async fn last_copy_start(
+        &self,
+        attempt: &mut Attempt,
+        skips: bool,
+    ) -> Result<Option<Offset>, ObjectError> {
         let (partition, remote) = (attempt.log.partition(), attempt.log.remote_log());
         let (store, id, offsets) = (&self.context.store, partition.id(), partition.offsets());
         let has_records = offsets.log_end > offsets.local_start.max(remote.log_start);
@@ -497,14 +515,19 @@ impl Recovery {
             .zip(remote.manifest)
             .filter(|_| is_at_stake)
         else {
-            return Ok(false);
+            return Ok(None);
         };
         if partition.log().config().tiering.is_tiered {
-            let image = self.context.metadata.image();
-            return Ok(image
-                .lost_objects(id)
-                .iter()
-                .any(|it| it.start < offsets.log_end));
+            let lost = self.context.metadata.image().lost_objects(id).to_vec();
+            if lost.iter().all(|it| it.start >= offsets.log_end) {
+                return Ok(None);
+            }
+            let objects = holes::load_objects(store, manifest, at, true).await?;
+            let first = objects.iter().find(|entry| {
+                (entry.start < offsets.log_end && entry.end > offsets.local_start)
+                    && lost.iter().any(|it| it.object == entry.id)
+            });
+            return Ok(first.map(|it| it.start.max(offsets.local_start)));
         }
         let objects = holes::load_objects(store, manifest, at, skips).await?;
         let from = attempt.verified_end.max(remote.log_start);
@@ -512,11 +535,13 @@ impl Recovery {
         while let Some(piece) = pieces.next().await {
             match piece {
                 Ok(piece) => attempt.verified_end = piece.end,
-                Err(failed) if skips && failed.error.is_lost() => return Ok(true),
+                Err(failed) if skips && failed.error.is_lost() => {
+                    return Ok(Some(failed.offsets.start));
+                }
                 Err(failed) => return Err(failed.error),
             }
         }
-        Ok(false)
+        Ok(None)
     }
 
     fn report(
@@ -536,14 +561,16 @@ impl Recovery {
         }
         let (topic, partition) = (partition.topic(), partition.index());
         let can_accept_loss = (self.context.metadata.image()).supports(Capability::DamageReports);
+        let for_lost_object = match cause {
+            RecoveryCause::ClusterRestore | RecoveryCause::TopicRestore => LOST_IN_RESTORE,
+            RecoveryCause::LostEnd if can_accept_loss => LOST_ON_DISK_TOO,
+            RecoveryCause::LostEnd => LOST_BEFORE_UPGRADE,
+            RecoveryCause::UncleanElection => "; put the object back, or delete the topic",
+        };
         let remedy = match error {
             RecoveryError::LostManifest { .. } => MANIFEST_LOST_IN_RESTORE,
-            RecoveryError::Object(error) if error.is_lost() => match cause {
-                RecoveryCause::ClusterRestore | RecoveryCause::TopicRestore => LOST_IN_RESTORE,
-                RecoveryCause::LostEnd if can_accept_loss => LOST_ON_DISK_TOO,
-                RecoveryCause::LostEnd => LOST_BEFORE_UPGRADE,
-                RecoveryCause::UncleanElection => "; put the object back, or delete the topic",
-            },
+            RecoveryError::Object(error) if error.is_lost() => for_lost_object,
+            RecoveryError::LastCopy(_) => for_lost_object,
             _ => "",
         };
         self.failures.fetch_add(1, Ordering::Relaxed);

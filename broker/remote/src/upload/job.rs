@@ -162,18 +162,12 @@ impl Job {
         let uploaded = self.upload(kind).await;
         self.end_turn();
         let (change, summary) = uploaded?;
-        let Some(change) = change else {
+        let Some((change, reason)) = change else {
             return Ok(summary);
         };
         #[cfg(any(test, feature = "testing"))]
         self.run_planted_bug(&change);
         let is_upload = matches!(change, RemoteChange::Upload { .. });
-        let reason = match change {
-            RemoteChange::Drop { .. } => RecordReason::UploadsOff {
-                is_backup_enabled: resources.context.is_backup_enabled(),
-            },
-            _ => RecordReason::LeaderLogStart,
-        };
         let commit =
             (resources.committer).commit_deleting(&self.partition, self.epoch, change, reason);
         commit.await?;
@@ -186,11 +180,18 @@ impl Job {
         *self.turn.lock() = None;
     }
 
-    /// Writes what is needed. Returns what has to be committed, and the manifest after that.
+    /// Writes what is needed. Returns what has to be committed, with the reason for the records that it
+    /// may delete, and the manifest after that.
     async fn upload(
         self: &Arc<Self>,
         mut kind: JobKind,
-    ) -> Result<(Option<RemoteChange>, Option<ManifestSummary>), UploadError> {
+    ) -> Result<
+        (
+            Option<(RemoteChange, RecordReason)>,
+            Option<ManifestSummary>,
+        ),
+        UploadError,
+    > {
         let Resources {
             context, options, ..
         } = &*self.resources;
@@ -214,7 +215,7 @@ impl Job {
                 remote_end: record.end,
             });
         }
-        let uploaded = |(manifest, at): (Manifest, ManifestLocation)| {
+        let uploaded = |(manifest, at): (Manifest, ManifestLocation), reason| {
             let log = RemoteLog {
                 log_start,
                 end: manifest.end,
@@ -223,16 +224,16 @@ impl Job {
                 manifest: Some(at),
             };
             let summary = ManifestSummary::of(at.object, &manifest);
-            (Some(RemoteChange::Upload { previous, log }), Some(summary))
+            let change = RemoteChange::Upload { previous, log };
+            (Some((change, reason)), Some(summary))
         };
         if kind == JobKind::Heal && facts.mode == UploadMode::On {
             match self.plan_healing(&record, &facts).await? {
                 Healing::Nothing => return Ok((None, None)),
                 Healing::WholeLog => kind = JobKind::Repair,
                 Healing::Objects(manifest, lost) => {
-                    return Ok(uploaded(
-                        self.heal(manifest, &lost, log_start, record.end).await?,
-                    ));
+                    let healed = self.heal(manifest, &lost, log_start, record.end).await?;
+                    return Ok(uploaded(healed, RecordReason::LeaderLogStart));
                 }
             }
         }
@@ -243,7 +244,9 @@ impl Job {
                     previous,
                     log_start,
                 };
-                return Ok((previous.map(|_| drop), None));
+                let is_backup_enabled = context.is_backup_enabled();
+                let reason = RecordReason::UploadsOff { is_backup_enabled };
+                return Ok((previous.map(|_| (drop, reason)), None));
             }
             JobKind::Drop | JobKind::Heal => return Ok((None, None)),
             JobKind::Repair if !facts.can_replace(&record) => return Ok((None, None)),
@@ -259,15 +262,19 @@ impl Job {
             JobKind::FullObjects | JobKind::Everything | JobKind::NewManifest => {}
         }
         let Some(plan) = self.plan(kind, &facts, &record, manifest.as_mut()).await? else {
-            let has_moved = log_start > record.log_start;
-            return Ok((
-                has_moved.then_some(RemoteChange::LogStart(log_start)),
-                summary,
-            ));
+            let change = (
+                RemoteChange::LogStart(log_start),
+                RecordReason::LeaderLogStart,
+            );
+            return Ok(((log_start > record.log_start).then_some(change), summary));
         };
         let kept = self.kept_objects(manifest, plan).await?;
         let written = self.write(kept, plan, record.end, kind == JobKind::Everything);
-        Ok(uploaded(written.await?))
+        let reason = match facts.rewritten_from {
+            Some(from) if plan.replaces != Replacement::Nothing => RecordReason::Diverged { from },
+            _ => RecordReason::LeaderLogStart,
+        };
+        Ok(uploaded(written.await?, reason))
     }
 
     async fn plan(

@@ -138,6 +138,7 @@ fn loss(mut partition: proto::DamagedPartition) -> proto::DamagedPartition {
 fn possible_repair(
     partition: &PartitionRegistration,
     loss: &proto::DamagedPartition,
+    has_uploads: bool,
     is_alive: impl Fn(NodeId) -> bool,
 ) -> String {
     let absent = (partition.replicas.iter())
@@ -152,7 +153,14 @@ fn possible_repair(
             format!("the replica on {absent} is not available, and may have an intact copy")
         }
     } else if let Some(node) = node_with(DamageState::MayLackEnd).filter(|_| absent.is_empty()) {
-        format!("all replicas are available, and node {node} is comparing its log with theirs")
+        let or_loading = if has_uploads {
+            ", or loading it from the object store, whose errors are in: chronik cluster status"
+        } else {
+            ""
+        };
+        format!(
+            "all replicas are available, and node {node} is comparing its log with theirs{or_loading}"
+        )
     } else {
         String::new()
     }
@@ -186,7 +194,10 @@ impl AdminService {
             )));
         }
         let is_alive = |node| image.node(node).is_some_and(|it| !it.fenced);
-        let possible_repair = possible_repair(partition, &loss, is_alive);
+        let has_uploads = image
+            .remote_log(&id)
+            .is_some_and(|it| it.manifest.is_some());
+        let possible_repair = possible_repair(partition, &loss, has_uploads, is_alive);
         if let Some(mut confirmed) = request.confirmed.clone() {
             // There may be a newer backup by now.
             for damage in &mut confirmed.damage {
