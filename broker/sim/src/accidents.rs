@@ -70,14 +70,28 @@ impl Moment {
     }
 
     /// Gives the disk the state of this moment for the selected files of both moments. Returns their number.
-    fn restore(&self, disk: &SimDisk, selects: impl Fn(&Path, bool) -> bool) -> u64 {
+    fn restore(
+        &self,
+        cluster: &Cluster,
+        disk: &SimDisk,
+        selects: impl Fn(&Path, bool) -> bool,
+    ) -> u64 {
         let (now, mut count) = (Self::of(disk), 0);
+        let partitions = cluster.partitions().into_iter();
+        let ids: BTreeSet<_> = partitions.map(|it| it.0.topic.uuid().to_string()).collect();
+        let is_deleted = |json: &Vec<u8>| {
+            !ids.iter()
+                .any(|id| String::from_utf8_lossy(json).contains(id))
+        };
         for path in self.files.union(&now.files) {
             let folder = path.parent().expect("a file is in a directory");
             // A segment does not name its topic, so one of a deleted topic would pass for an older copy.
             let is_of_other_topic = is_of_partition(path)
-                && now.topics.contains_key(folder)
-                && now.topics.get(folder) != self.topics.get(folder);
+                && match now.topics.get(folder) {
+                    Some(json) => Some(json) != self.topics.get(folder),
+                    // That of its successor may be only in the journal so far.
+                    None => self.topics.get(folder).is_some_and(is_deleted),
+                };
             if is_of_other_topic || !selects(path, now.files.contains(path)) {
                 continue;
             }
@@ -138,14 +152,14 @@ impl Nemesis {
 fn finish_move(cluster: &Cluster, machine: &Machine, first_pass: &Moment, plan: DamagePlan) {
     let (disk, trace) = (machine.disk(), &cluster.env.trace);
     if plan == DamagePlan::Leftovers {
-        let count = first_pass.restore(&disk, |_, is_there| !is_there);
+        let count = first_pass.restore(cluster, &disk, |_, is_there| !is_there);
         trace.count("leftover files", count);
         return note!(trace, "node {} gets {count} leftover files", machine.id);
     }
     machine.set_damaged();
     let can_lose_metadata = others_have_the_metadata(cluster, machine);
     let percent = [10, 50, 90][cluster.rng.below(3) as usize];
-    let count = first_pass.restore(&disk, |path, _| {
+    let count = first_pass.restore(cluster, &disk, |path, _| {
         let is_in = |name| path.starts_with(Path::new(DATA_DIR).join(name));
         let is_spared = !can_lose_metadata && METADATA_FILES.into_iter().any(is_in);
         !is_spared && cluster.chance(percent)

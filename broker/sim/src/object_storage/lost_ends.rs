@@ -5,10 +5,14 @@
 
 use std::path::Path;
 
+use chronik_base::ids::TopicPartition;
 use chronik_base::io::disk::sim::{Damage, DiskCopy, SimDisk};
+use tokio::time::sleep;
 
 use super::Workload;
+use crate::damage::{STOP_POLL_INTERVAL, accept_losses};
 use crate::machine::DATA_DIR;
+use crate::scenario::TopicPlan;
 use crate::trace::note;
 
 const JOURNAL: &str = "wal/__commit";
@@ -57,6 +61,20 @@ impl Workload {
         self.count(what);
         machine.restart_in(cluster.rng.below(500));
         Some(())
+    }
+
+    /// Without its journal, a single replica may have a hole in what it had not uploaded. Its uploads wait
+    /// until an administrator accepts that loss.
+    pub(super) async fn give_up_lost_records(&self) {
+        let has_hole = |(id, topic): (TopicPartition, TopicPlan)| {
+            let nodes = self.cluster.serving_nodes();
+            let mut replicas = nodes.iter().filter_map(|node| node.partitions.get(&id));
+            topic.replicas == 1 && replicas.any(|it| it.log().is_damaged())
+        };
+        while self.data_partitions().into_iter().any(has_hole) {
+            accept_losses(&self.cluster).await;
+            sleep(STOP_POLL_INTERVAL).await;
+        }
     }
 }
 

@@ -210,6 +210,11 @@ impl Workload {
             wait_for_recovery(cluster, &self.nemesis).await?;
             self.administration.close();
             step("a topic is not created again", self.administration.wait()).await?;
+            step(
+                "a single replica stays damaged",
+                self.give_up_lost_records(),
+            )
+            .await?;
             // The only member of the ISR was wiped before it had committed a record.
             let partitions = cluster.partitions().into_iter().map(|(id, _)| id);
             let partitions: Vec<_> = partitions.filter(|id| cluster.is_offline(*id)).collect();

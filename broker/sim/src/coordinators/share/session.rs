@@ -116,7 +116,10 @@ impl Session {
         self.partitions = partitions;
         for data in response.responses.iter().flat_map(|it| &it.partitions) {
             let index = data.partition_index;
-            expect_code(client, "a fetch", data.error_code, &FETCH_ERRORS);
+            let has_damage = client.workload.cluster.env.scenario.damage.is_some();
+            if !(has_damage && data.error_code == ErrorCode::CorruptMessage.code()) {
+                expect_code(client, "a fetch", data.error_code, &FETCH_ERRORS);
+            }
             record_outcome(client, &sent, index, data.acknowledge_error_code);
             for (offset, _, record) in acquired_records(data) {
                 let kind = process(client, record.as_ref());
