@@ -323,7 +323,7 @@ impl<'a> Recovery<'a> {
         };
         let is_intact = is_trusted || self.read_tail(&mut segment, next)?;
         // A file after the end of a clean shutdown has appends that a full disk has refused.
-        let is_last = is_trusted && known == self.newest_in_checkpoint();
+        let is_last = is_trusted && self.has_last_records_of_shutdown(base);
         if let Some(next) = next.filter(|next| is_intact && !is_last && *next > segment.end())
             && (self.mode.is_tail_durable || self.contradicts_checkpoint)
             && !self.may_follow(segment.end().max(expected), next)
@@ -363,6 +363,17 @@ impl<'a> Recovery<'a> {
             self.mode.checkpoint_status == CheckpointStatus::CleanShutdown
                 && segment.file().length()? == u64::from(segment.size()),
         )
+    }
+
+    /// Whether a segment of the checkpoint was the last one with records at a clean shutdown. An empty one
+    /// after it has no file.
+    fn has_last_records_of_shutdown(&self, base: Offset) -> bool {
+        let known = self
+            .checkpoint
+            .iter()
+            .flat_map(|it| it.segments.iter().rev());
+        self.mode.checkpoint_status == CheckpointStatus::CleanShutdown
+            && known.take_while(|it| it.base > base).all(|it| it.size == 0)
     }
 
     fn known_segment(&self, base: Offset) -> Option<&'a SegmentCheckpoint> {

@@ -162,6 +162,22 @@ fn a_leftover_from_before_a_truncation_displaces_nothing_after_the_checkpoint() 
 }
 
 #[test]
+fn a_leftover_beyond_an_empty_last_segment_makes_no_hole() {
+    let (node, log) = start();
+    (0..40).for_each(|key| put(&node, &log, key, Some(b"v")));
+    let first_pass = FirstPass::take(&node);
+    (log.truncate_to(offset(2), TruncationReason::Recopy)).expect("truncated");
+    put(&node, &log, 2, Some(b"other"));
+    log.roll(&mut log.state());
+    let expected = read_all(&log);
+    let disk = stop(&node, true);
+    assert!(first_pass.leave_on(&disk) > 0);
+    let log = Node::try_start(disk, true).expect("starts").log(config());
+    assert_eq!((read_all(&log), log.is_damaged()), (expected, false));
+    assert_eq!(log.offsets().log_end, offset(3));
+}
+
+#[test]
 fn an_older_checkpoint_after_a_crash_costs_no_later_segment() {
     let expiring = LogConfig {
         retention_bytes: Some(3000),
