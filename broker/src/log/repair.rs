@@ -320,7 +320,7 @@ impl Log {
             next: base,
             end,
             copied_bytes: 0,
-            first_lost: None,
+            lost: None,
             is_own_wrong: false,
             transactions: OpenTransactions::default(),
             old,
@@ -404,7 +404,8 @@ pub struct SegmentRewrite {
     /// Where the next segment begins.
     end: Offset,
     copied_bytes: usize,
-    first_lost: Option<Offset>,
+    /// From the first to the last offset that is given up.
+    lost: Option<Range<Offset>>,
     is_own_wrong: bool,
     transactions: OpenTransactions,
 }
@@ -473,7 +474,7 @@ impl SegmentRewrite {
             self.write(&header, &batch, substitute.aborted())?;
         }
         if lost.end > self.log.offsets().local_start {
-            self.first_lost.get_or_insert(lost.start);
+            self.lost.get_or_insert(lost.clone()).end = lost.end;
             tracing::error!(
                 log = %self.log.name(), first_offset = %lost.start, last_offset = lost.end.get() - 1,
                 "records are given up, because their loss was accepted"
@@ -539,9 +540,9 @@ impl SegmentRewrite {
         if file.truncations() != self.truncations || !log.state().has_file(file) {
             return Err(LogError::Replaced(file.path().to_owned()));
         }
-        let lost_from = self.first_lost.map(|lost| {
+        let lost_from = self.lost.as_ref().map(|lost| {
             let holes = self.old.holes();
-            let hole = holes.iter().find(|hole| hole.offsets.end > lost);
+            let hole = holes.iter().find(|hole| hole.offsets.end > lost.start);
             hole.map_or(0, |hole| hole.bytes.start)
         });
         if let Some(from) = self.is_own_wrong.then_some(0).or(lost_from) {
@@ -553,13 +554,19 @@ impl SegmentRewrite {
             );
             set_aside::enforce_limits(log.context());
         }
+        // This log can't write the markers of records that it has compacted away. Others may still have those.
+        let is_compacted =
+            maintenance.cleaned_end > log.offsets().local_start || log.purged_end() > Offset::FIRST;
+        let lost = self.lost.as_ref().filter(|_| is_compacted);
+        let lost_end = lost.map(|it| it.end.max(maintenance.cleaned_end));
         if sources.iter().any(|it| it.cleaned_end < end) && maintenance.cleaned_end > base {
             // Keys may occur twice again. Saved with the replacement.
             maintenance.cleaned_end = base;
             let mut checkpoints = log.context().checkpoints.current();
             checkpoints.lower_cleaned_end(&log.id(), base);
         }
-        let purged_end = sources.iter().map(|it| it.purged_end.min(end)).max();
+        let purged_ends = sources.iter().map(|it| it.purged_end.min(end));
+        let purged_end = purged_ends.chain(lost_end).max();
         let purged_end = purged_end.filter(|purged_end| *purged_end > base);
         let old = std::slice::from_ref(&self.old);
         replace_group(log, old, self.new.clone(), purged_end, self.output.path())?;
@@ -567,7 +574,7 @@ impl SegmentRewrite {
         if self.is_own_wrong {
             log.state().mark_unreplayed(base);
         }
-        if self.first_lost.is_none() || self.copied_bytes > 0 {
+        if self.lost.is_none() || self.copied_bytes > 0 {
             log.note_repair(&(base..end), self.copied_bytes);
         }
         Ok(())

@@ -1,10 +1,12 @@
 //! Losses that are accepted among transactions. A new replica must read from the batches what the damaged
 //! one knew.
 
-use chronik_base::io::rng::Rng;
-use chronik_base::testing::short_or_long;
+use std::time::Duration;
 
-use super::random::random_batches;
+use chronik_base::io::rng::Rng;
+use chronik_base::record::batch::HEADER_BYTES;
+
+use super::random::{random_batches, seeds};
 use super::*;
 
 fn in_transaction(producer: i64, sequence: i32) -> Bytes {
@@ -88,6 +90,41 @@ async fn rule_22_aborted_records_that_a_repair_brings_back_stay_aborted() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn rule_22_a_compacted_replica_that_gives_a_marker_up_first_aborts_the_records_of_the_others()
+{
+    let leader = Cluster::start(1, compacted()).await;
+    let mut cluster = Cluster::start(2, compacted()).await;
+    let mut batches = vec![
+        keyed(0, 0),
+        in_transaction(7, 0),
+        marker(7, TransactionResult::Abort),
+    ];
+    batches.extend((3..12).map(|it| keyed(it, it)));
+    // Otherwise compaction would keep the producer's batch, without its record.
+    batches.extend([in_transaction(7, 1), marker(7, TransactionResult::Commit)]);
+    leader.append(&batches);
+    leader.compact(0);
+    leader.copy_log(0, &cluster, 1);
+    cluster.log(1).advance_high_watermark(Offset::new(14));
+    cluster.append_to(&[0], &batches);
+    flip(&cluster, 0, 2, 70, 0);
+    // An empty batch has taken the place of the aborted one.
+    flip(&cluster, 1, 1, HEADER_BYTES as u64 + 70, 0);
+    cluster.scrub(0);
+    // Node 0 retries seldom by then, and node 1 at once.
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    cluster.stop(1, Stop::Clean);
+    cluster.restart(1);
+    accept_loss(&cluster).await;
+    let expected: Vec<i64> = [0].into_iter().chain(3..13).collect();
+    for at in 0..2 {
+        assert_eq!(offsets(&cluster, at, 0).0, expected, "node {at}");
+        let new = moved(&cluster, at).await;
+        assert_eq!(offsets(&new, 0, 0).0, expected, "node {at}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn rule_22_no_marker_is_guessed_for_a_transaction_that_is_open() {
     let cluster = Cluster::start(1, plain()).await;
     cluster.append(&[in_transaction(7, 0), in_transaction(7, 1)]);
@@ -154,7 +191,7 @@ async fn run_seed(seed: u64) {
 
 #[tokio::test(start_paused = true)]
 async fn rule_22_an_accepted_loss_changes_no_intact_record_in_each_seed() {
-    for seed in 0..short_or_long(100, 3000) {
+    for seed in seeds(100, 3000) {
         run_seed(seed).await;
     }
 }
