@@ -180,7 +180,7 @@ mod tests {
     use crate::scenario::Scenario;
     use crate::tests::{assert_found_by_pinned_seeds, assert_holds};
 
-    const FINDING_SEED: u64 = 0;
+    const FINDING_SEED: u64 = 14;
 
     #[test]
     fn the_first_seeds_find_no_bug() {
