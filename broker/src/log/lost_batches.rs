@@ -102,6 +102,20 @@ impl OpenTransactions {
         self.copied_aborts.get(&marker).copied()
     }
 
+    /// Whether a copy has records of an aborted transaction whose marker is at `end` or later, and that the
+    /// log's index does not cover.
+    pub(super) fn has_unknown_abort_after(&self, log: &Log, end: Offset) -> bool {
+        let state = log.state();
+        let mut later = self.copied_aborts.range(end..).map(|it| it.1);
+        later.any(|copied| {
+            let segment = state.segments_from(copied.last).first();
+            let own = segment.and_then(|it| it.aborted().find(copied.last));
+            copied.first < end
+                && copied.last < state.log_end()
+                && own.is_none_or(|own| own.first > copied.first)
+        })
+    }
+
     pub(super) fn add(&mut self, header: &BatchHeader) {
         let epoch = ProducerEpoch::try_from(header.producer_epoch).ok();
         let Some((producer, epoch)) = header.producer().zip(epoch) else {

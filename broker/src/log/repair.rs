@@ -571,7 +571,7 @@ impl SegmentRewrite {
         let old = std::slice::from_ref(&self.old);
         replace_group(log, old, self.new.clone(), purged_end, self.output.path())?;
         maintenance.is_unreadable = false;
-        if self.is_own_wrong {
+        if self.is_own_wrong || self.transactions.has_unknown_abort_after(log, end) {
             log.state().mark_unreplayed(base);
         }
         if self.lost.is_none() || self.copied_bytes > 0 {

@@ -62,29 +62,31 @@ async fn rule_22_a_lost_commit_marker_is_written_again_on_each_replica() {
 
 #[tokio::test(start_paused = true)]
 async fn rule_22_aborted_records_that_a_repair_brings_back_stay_aborted() {
-    for is_own_marker_lost in [true, false] {
+    // After offset 9, the marker is in the next segment.
+    for (aborted, is_own_marker_lost) in [(1, true), (1, false), (9, false)] {
         let cluster = Cluster::start(2, compacted()).await;
-        cluster.append(&numbered(0..1));
+        cluster.append(&numbered(0..aborted));
         cluster.append_to(&[0], &[in_transaction(7, 0)]);
         // Like a replica that has copied a compacted log, this one gets only the transaction's marker.
         let filler = BatchBuilder::new(Compression::None).record(1000, None, Some(&[0; 20]));
         cluster.append_to(&[1], &[filler.build()]);
         cluster.append(&[marker(7, TransactionResult::Abort)]);
-        cluster.append(&numbered(3..4));
-        flip(&cluster, 0, 2, 70, 0);
-        flip(&cluster, 1, 1, 70, 0);
+        cluster.append(&numbered(aborted + 2..aborted + 3));
+        flip(&cluster, 0, aborted + 1, 70, 0);
+        flip(&cluster, 1, aborted, 70, 0);
         if is_own_marker_lost {
-            flip(&cluster, 1, 2, 58, 0);
+            flip(&cluster, 1, aborted + 1, 58, 0);
             accept_loss(&cluster).await;
         } else {
             (0..2).for_each(|at| cluster.scrub(at));
             cluster.until("repair", Cluster::is_intact).await;
         }
+        let expected: Vec<i64> = (0..aborted).chain([aborted + 2]).collect();
         for at in 0..2 {
-            let context = format!("node {at}, {is_own_marker_lost}");
-            assert_eq!(offsets(&cluster, at, 0).0, [0, 3], "{context}");
+            let context = format!("node {at}, {aborted}, {is_own_marker_lost}");
+            assert_eq!(offsets(&cluster, at, 0).0, expected, "{context}");
             let new = moved(&cluster, at).await;
-            assert_eq!(offsets(&new, 0, 0).0, [0, 3], "{context}");
+            assert_eq!(offsets(&new, 0, 0).0, expected, "{context}");
         }
     }
 }
