@@ -14,8 +14,8 @@ pub(super) enum FormatFeature {
     CheckpointCopy,
     /// A checkpoint says where it may lack segments, so that any other file is known as a leftover.
     UnlistedSegments,
-    /// The seal tells that the checkpoint had a copy.
-    SealOfCopy,
+    /// The seal has a checksum of the segments' names and lengths.
+    SealedSegments,
 }
 
 impl FormatFeature {
@@ -23,7 +23,7 @@ impl FormatFeature {
         match self {
             Self::PurgedEnds => 4,
             Self::CheckpointCopy => 5,
-            Self::UnlistedSegments | Self::SealOfCopy => 6,
+            Self::UnlistedSegments | Self::SealedSegments => 6,
         }
     }
 }

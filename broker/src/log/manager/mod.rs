@@ -124,7 +124,8 @@ impl LogManager {
             .exists(&in_capitals)
             .map_err(LogError::io("looking for", &in_capitals))?;
         let path = data_dir.join(CHECKPOINT_FILE);
-        let (loaded, checkpoint_status) = seal::load_checkpoint(&*disk, &path, clean_shutdown)?;
+        let (loaded, checkpoint_status) =
+            seal::load_checkpoint(&*disk, &path, &root, clean_shutdown)?;
         let copy_path = super::checkpoint::copy_path(&path);
         let has_copy = disk
             .exists(&copy_path)

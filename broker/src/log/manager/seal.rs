@@ -5,10 +5,12 @@
 use std::io;
 use std::path::Path;
 
-use chronik_base::io::disk::{Disk, remove_if_there};
+use chronik_base::ids::Offset;
+use chronik_base::io::disk::{Disk, OpenMode, remove_if_there};
 use crc_fast::CrcAlgorithm;
 
 use super::LogManager;
+use super::loading::find_partition_folders;
 use crate::log::checkpoint::{self, Checkpoint};
 use crate::log::codec::{Reader, Writer};
 use crate::log::error::LogError;
@@ -19,79 +21,126 @@ use crate::log::recovery::CheckpointStatus;
 /// Beside the checkpoint file.
 const SEAL_FILE: &str = "log-checkpoint-seal";
 const FIRST_VERSION: u32 = 1;
-/// Has the same fields, and tells that the checkpoint had a copy.
-const VERSION_WITH_COPY: u32 = 2;
+const VERSION_WITH_SEGMENTS: u32 = 2;
 const MAX_FILE_BYTES: u64 = 4096;
 
-fn seal_of(checkpoint: &Checkpoint, version: u32) -> Vec<u8> {
-    // Not CRC-32C, which is the same for all files that end with their own.
-    let checksum = crc_fast::checksum(CrcAlgorithm::Crc64Nvme, &checkpoint::encode(checkpoint));
-    let mut writer = Writer::new(version);
-    writer.raw(checksum.to_le_bytes());
-    writer.finish()
-}
-
-/// What the seal says about a checkpoint.
+/// What a clean shutdown has left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::log) enum SealCheck {
-    /// It is the sealed one. A seal that is missing or damaged accepts any checkpoint.
-    Accepted,
-    /// The shutdown has sealed another one, and may have written no copy.
-    Outdated,
-    /// The shutdown has sealed another one, and has written a copy too.
-    OutdatedBesideCopy,
+struct Seal {
+    /// The checksum of the checkpoint.
+    checkpoint: u64,
+    /// That of the segments' names and lengths, from format 6 on.
+    segments: Option<u64>,
 }
 
-/// Compares a checkpoint with the seal that is beside `path`.
-pub(in crate::log) fn check_seal(
+/// Not CRC-32C, which is the same for all files that end with their own.
+fn checksum(bytes: &[u8]) -> u64 {
+    crc_fast::checksum(CrcAlgorithm::Crc64Nvme, bytes)
+}
+
+/// The checksum of segments in any order, each with its base and its length. Empty ones may have no file.
+fn checksum_of_segments(segments: impl IntoIterator<Item = (Offset, u64)>) -> u64 {
+    let with_records = segments.into_iter().filter(|(_, length)| *length > 0);
+    let each = with_records.map(|(base, length)| {
+        checksum([base.get().to_le_bytes(), length.to_le_bytes()].as_flattened())
+    });
+    each.fold(0, u64::wrapping_add)
+}
+
+impl Seal {
+    fn encode(self) -> Vec<u8> {
+        let mut writer = Writer::new(
+            self.segments
+                .map_or(FIRST_VERSION, |_| VERSION_WITH_SEGMENTS),
+        );
+        for field in [self.checkpoint].into_iter().chain(self.segments) {
+            writer.raw(field.to_le_bytes());
+        }
+        writer.finish()
+    }
+
+    /// Reads the seal beside the checkpoint at `path`. `None` if it is missing or damaged.
+    fn read(disk: &dyn Disk, path: &Path) -> io::Result<Option<Self>> {
+        let bytes = files::read_small(disk, &path.with_file_name(SEAL_FILE), MAX_FILE_BYTES)?;
+        Ok(bytes.and_then(|bytes| {
+            let (mut reader, _) = Reader::new(&bytes, VERSION_WITH_SEGMENTS)?;
+            Some(Self {
+                checkpoint: u64::from_le_bytes(reader.raw()?),
+                segments: reader.raw().map(u64::from_le_bytes),
+            })
+        }))
+    }
+
+    fn is_of(self, checkpoint: &Checkpoint) -> bool {
+        self.checkpoint == checksum(&checkpoint::encode(checkpoint))
+    }
+
+    /// Whether the segments below `root` are known to differ from those of the shutdown.
+    fn has_other_segments(self, disk: &dyn Disk, root: &Path) -> Result<bool, LogError> {
+        let Some(sealed) = self.segments else {
+            return Ok(false);
+        };
+        let mut segments = Vec::new();
+        for folder in find_partition_folders(disk, root)? {
+            let entries = disk.list(&folder.path);
+            for entry in entries.map_err(LogError::io("listing", &folder.path))? {
+                if let Some(base) = files::offset_of(&entry.name, ".log") {
+                    let path = folder.path.join(entry.name);
+                    let length = disk.open(&path, OpenMode::Read).and_then(|it| it.len());
+                    segments.push((base, length.map_err(LogError::io("opening", &path))?));
+                }
+            }
+        }
+        Ok(checksum_of_segments(segments) != sealed)
+    }
+}
+
+/// Whether the last clean shutdown has sealed another checkpoint than the one at `path`. A seal that is
+/// missing or damaged says nothing.
+pub(in crate::log) fn is_outdated(
     disk: &dyn Disk,
     path: &Path,
     checkpoint: &Checkpoint,
-) -> io::Result<SealCheck> {
-    let seal = files::read_small(disk, &path.with_file_name(SEAL_FILE), MAX_FILE_BYTES)?;
-    let seal = seal.unwrap_or_default();
-    Ok(match Reader::new(&seal, VERSION_WITH_COPY) {
-        None => SealCheck::Accepted,
-        Some((_, version)) if seal == seal_of(checkpoint, version) => SealCheck::Accepted,
-        Some((_, VERSION_WITH_COPY)) => SealCheck::OutdatedBesideCopy,
-        Some(_) => SealCheck::Outdated,
-    })
+) -> io::Result<bool> {
+    Ok(Seal::read(disk, path)?.is_some_and(|seal| !seal.is_of(checkpoint)))
 }
 
 /// Loads the checkpoint, or else its copy. One that is outdated is removed, so that no start after a
 /// crash trusts it.
 ///
-/// If neither of the two is the sealed one, the directory mixes two moments, and segments may be missing
-/// too. Without a checkpoint, they would pass for gaps of compaction. So it is used as after a crash.
+/// If there is no other, and the segments below `root` are not those of the shutdown either, it is used as
+/// after a crash. Without a checkpoint, missing segments would pass for gaps of compaction.
 pub(super) fn load_checkpoint(
     disk: &dyn Disk,
     path: &Path,
+    root: &Path,
     clean_shutdown: bool,
 ) -> Result<(Checkpoint, CheckpointStatus), LogError> {
-    let mut chosen = (Checkpoint::new(), CheckpointStatus::Missing);
-    let (copy_path, mut outdated) = (checkpoint::copy_path(path), Vec::new());
+    let (mut seal, mut status) = (None, CheckpointStatus::Valid);
+    if clean_shutdown {
+        seal = Seal::read(disk, path).map_err(LogError::io("reading the seal of", path))?;
+        status = CheckpointStatus::CleanShutdown;
+    }
+    let (copy_path, mut outdated, mut sealed) = (checkpoint::copy_path(path), Vec::new(), None);
     for path in [path, &copy_path] {
         let loaded = checkpoint::load(disk, path).map_err(LogError::io("reading", path))?;
         let Some(checkpoint) = loaded else { continue };
-        if !clean_shutdown {
-            return Ok((checkpoint, CheckpointStatus::Valid));
-        }
-        let check = check_seal(disk, path, &checkpoint);
-        let check = check.map_err(LogError::io("reading the seal of", path))?;
-        if check == SealCheck::Accepted {
-            chosen = (checkpoint, CheckpointStatus::CleanShutdown);
+        if seal.is_none_or(|it| it.is_of(&checkpoint)) {
+            sealed = Some((checkpoint, status));
             break;
         }
         tracing::warn!(path = %path.display(), "the log checkpoint is not that of the last shutdown");
-        outdated.push(path);
-        if check == SealCheck::OutdatedBesideCopy && chosen.1 == CheckpointStatus::Missing {
-            chosen = (checkpoint, CheckpointStatus::Valid);
-        }
+        outdated.push((path, checkpoint));
     }
-    if chosen.1 != CheckpointStatus::Valid {
-        (outdated.into_iter()).try_for_each(|path| remove_durably(disk, path))?;
+    if let Some(seal) = seal.filter(|_| sealed.is_none() && !outdated.is_empty())
+        && seal.has_other_segments(disk, root)?
+    {
+        return Ok((outdated.swap_remove(0).1, CheckpointStatus::Valid));
     }
-    Ok(chosen)
+    for (path, _) in outdated {
+        remove_durably(disk, path)?;
+    }
+    Ok(sealed.unwrap_or((Checkpoint::new(), CheckpointStatus::Missing)))
 }
 
 fn remove_durably(disk: &dyn Disk, path: &Path) -> Result<(), LogError> {
@@ -109,12 +158,14 @@ impl LogManager {
             let logs = (current.ids()).filter_map(|id| Some((id, current.get(&id)?.clone())));
             let logs: Checkpoint = logs.collect();
             drop(current);
-            let version = if self.context.format.has(FormatFeature::SealOfCopy) {
-                VERSION_WITH_COPY
-            } else {
-                FIRST_VERSION
+            let segments = logs.values().flat_map(|log| &log.segments);
+            let segments = segments.map(|it| (it.base, u64::from(it.size)));
+            let has_segments = self.context.format.has(FormatFeature::SealedSegments);
+            let seal = Seal {
+                checkpoint: checksum(&checkpoint::encode(&logs)),
+                segments: has_segments.then(|| checksum_of_segments(segments)),
             };
-            let written = files::replace_file(disk, &path, &seal_of(&logs, version));
+            let written = files::replace_file(disk, &path, &seal.encode());
             match written.map_err(LogError::io("writing", &path)) {
                 Err(error) if error.is_retriable() => {
                     tracing::warn!(%error, "the log checkpoint gets no seal");

@@ -220,16 +220,12 @@ impl Check<'_> {
             return Checkpoint::new();
         };
         if self.is_clean {
-            let check = seal::check_seal(&**self.disk, path, &loaded);
-            let what = match self.report.unless_failed(path, check) {
-                None | Some(seal::SealCheck::Accepted) => return loaded,
-                Some(seal::SealCheck::Outdated) => {
-                    "not that of the last shutdown; without it, lost files and lost ends of segments are not noticed"
-                }
-                Some(seal::SealCheck::OutdatedBesideCopy) => "not that of the last shutdown",
-            };
-            self.report.add(FindingKind::Rebuildable, path, what);
-            return Checkpoint::new();
+            let is_outdated = seal::is_outdated(&**self.disk, path, &loaded);
+            if self.report.unless_failed(path, is_outdated) == Some(true) {
+                let what = "not that of the last shutdown; without it, lost files and lost ends of segments may not be noticed";
+                self.report.add(FindingKind::Rebuildable, path, what);
+                return Checkpoint::new();
+            }
         }
         loaded
     }

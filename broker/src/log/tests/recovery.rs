@@ -819,9 +819,9 @@ fn an_older_copy_of_the_checkpoint_is_not_used_after_a_clean_shutdown() {
         ..compacted()
     };
     for config in [expiring, compacting] {
-        for known in [0, 10, 40] {
+        for (known, format) in [(0, 4), (10, 4), (40, 4), (0, 6), (10, 6), (40, 6)] {
             let node = Node::start(SimDisk::new());
-            node.use_format(4);
+            node.use_format(format);
             let fill = |count| {
                 for _ in 0..count {
                     let log = node.log(config.clone());
@@ -840,15 +840,18 @@ fn an_older_copy_of_the_checkpoint_is_not_used_after_a_clean_shutdown() {
             let disk = node.disk.kill();
             disk.damage(Path::new("data/log-checkpoint"), &older)
                 .expect("restored");
+            if format > 4 {
+                (disk.damage(Path::new("data/log-checkpoint.copy"), &older)).expect("restored");
+            }
             let node = Node::try_start(disk, true).expect("starts");
             let log = node.log(config.clone());
-            assert_eq!(holes(&log), [], "{known} known");
-            assert_eq!(read_all(&log), expected, "{known} known");
+            assert_eq!(holes(&log), [], "{known} known, format {format}");
+            assert_eq!(read_all(&log), expected, "{known} known, format {format}");
             assert_eq!(log.end_state(), EndState::Unverified);
 
-            node.use_format(4);
+            node.use_format(format);
             let log = node.restart().log(config.clone());
-            assert_eq!(read_all(&log), expected, "{known} known");
+            assert_eq!(read_all(&log), expected, "{known} known, format {format}");
         }
     }
 }
