@@ -179,6 +179,7 @@ impl Report {
 
 pub(super) fn run(args: RecoverQuorumArgs, global: &GlobalArgs) -> Result<(), Failure> {
     let dir = open(&args)?;
+    let names_lost_nodes = args.lost.is_some();
     let lost = args.lost.map(BTreeSet::from_iter);
     let plan = dir.plan_quorum_recovery(lost, Rng::from_os().uuid());
     let plan = plan.map_err(|why| Failure::Usage(why.to_string()))?;
@@ -191,6 +192,9 @@ pub(super) fn run(args: RecoverQuorumArgs, global: &GlobalArgs) -> Result<(), Fa
     };
     let mut details = report.details();
     let result = match plan {
+        None if names_lost_nodes => format!(
+            "node {node} is the only voter already: nothing was changed. If an earlier run has left out a lost node, start this one, and replace or remove that node"
+        ),
         None => format!("node {node} is the only voter already: nothing was changed"),
         Some(_) if args.dry_run => "dry run: nothing was changed".to_owned(),
         Some(plan) => {
@@ -202,7 +206,7 @@ pub(super) fn run(args: RecoverQuorumArgs, global: &GlobalArgs) -> Result<(), Fa
                 .map_err(|why| Failure::Failed(format!("{why}; repeat the command")))?;
             report.outcome = "recovered";
             format!(
-                "node {node} is the only voter: start it, and then the replacements with it among their seeds"
+                "node {node} is the only voter: start it, and then the replacements with it among their seeds or initial voters"
             )
         }
     };
@@ -213,6 +217,9 @@ pub(super) fn run(args: RecoverQuorumArgs, global: &GlobalArgs) -> Result<(), Fa
 
 fn open(args: &RecoverQuorumArgs) -> Result<DataDir, Failure> {
     let path = &args.data_dir;
+    if path.try_exists().is_ok_and(|exists| !exists) {
+        return Err(Failure::Usage(format!("{} does not exist", path.display())));
+    }
     let opened = DataDir::open_stopped(Arc::new(RealDisk), path).map_err(|why| match why {
         DataDirError::InUse(_) => Failure::Usage(format!("{why}; stop its node first")),
         DataDirError::OnlyPartitions(_) => Failure::Usage(format!(

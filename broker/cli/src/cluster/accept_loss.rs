@@ -17,6 +17,10 @@ use chronik_server::admin::proto::{
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("scope").required(true).args(["partition", "all"])))]
+#[command(
+    after_help = "This can't be undone. It first shows what each replica gives up, which may include records \
+                  that only a follower has."
+)]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(super) struct AcceptLossArgs {
     /// A damaged partition, or a topic for all its damaged partitions
