@@ -139,7 +139,7 @@ fn run(cluster: &mut Supervised, case: Case, rng: &mut SeededRng) {
     match case.wrong_clock {
         Some((ClockOf::Victim, days)) => clock = WrongClock::set(cluster, victim, days),
         Some((ClockOf::OtherNode, days)) => {
-            clock = WrongClock::set(cluster, other_than(victim, rng), days)
+            clock = WrongClock::set(cluster, other_than(victim, rng), days);
         }
         Some((ClockOf::FirstLeader, _)) | None => {}
     }
