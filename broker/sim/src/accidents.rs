@@ -152,6 +152,11 @@ impl Nemesis {
 fn finish_move(cluster: &Cluster, machine: &Machine, first_pass: &Moment, plan: DamagePlan) {
     let (disk, trace) = (machine.disk(), &cluster.env.trace);
     if plan == DamagePlan::Leftovers {
+        // A replica that was removed meanwhile returns as an old copy, which is damage.
+        let folders = topic_ids(&disk);
+        if first_pass.topics.keys().any(|it| !folders.contains_key(it)) {
+            machine.set_damaged();
+        }
         let count = first_pass.restore(cluster, &disk, |_, is_there| !is_there);
         trace.count("leftover files", count);
         return note!(trace, "node {} gets {count} leftover files", machine.id);
