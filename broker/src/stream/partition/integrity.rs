@@ -111,7 +111,7 @@ impl Partition {
         }
     }
 
-    fn needs_replay(&self) -> bool {
+    pub(super) fn needs_replay(&self) -> bool {
         self.log.is_damaged() && self.log.damage().needs_replay
     }
 

@@ -165,6 +165,10 @@ impl Partition {
         let epoch = state.check_epoch(client_epoch)?;
         match state.role {
             Role::Leader(_) => Ok(epoch),
+            // Its last stable offset and its aborted transactions may be wrong.
+            _ if self.signals.reports_damage() && self.needs_replay() => {
+                Err(PartitionError::NotLeader)
+            }
             // A reset is the exception to that (mirroring rule 8).
             Role::Follower(_) | Role::Offline if !state.is_stale(self.node) => Ok(epoch),
             _ => Err(PartitionError::NotLeader),

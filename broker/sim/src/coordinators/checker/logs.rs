@@ -163,6 +163,7 @@ fn check_last_stable_offset(
 ) -> Result<(), String> {
     if let Some((first, producer)) = log.first_open().filter(|_| log.is_complete())
         && let Some(replica) = node.partitions.get(&id)
+        && (replica.check_replica(None).is_ok() || !replica.log().damage().needs_replay)
         && let last_stable = replica.offsets().last_stable.get()
         && last_stable > first
     {

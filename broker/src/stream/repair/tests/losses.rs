@@ -127,6 +127,25 @@ async fn rule_22_a_compacted_replica_that_gives_a_marker_up_first_aborts_the_rec
 }
 
 #[tokio::test(start_paused = true)]
+async fn rule_22_a_follower_serves_no_consumer_until_it_knows_its_transactions_again() {
+    let mut cluster = Cluster::start(2, plain()).await;
+    cluster.append(&[in_transaction(7, 0)]);
+    cluster.stop(1, Stop::Clean);
+    cluster.damage(1, std::path::Path::new(FOLDER), &Damage::Delete);
+    cluster.restart(1);
+    let follower = cluster.replica(1);
+    assert_eq!(
+        follower.offsets().last_stable,
+        Offset::new(1),
+        "it is wrong"
+    );
+    assert!(follower.check_replica(None).is_err());
+    cluster.until("repair", Cluster::is_intact).await;
+    assert_eq!(follower.offsets().last_stable, Offset::FIRST);
+    assert!(follower.check_replica(None).is_ok());
+}
+
+#[tokio::test(start_paused = true)]
 async fn rule_22_no_marker_is_guessed_for_a_transaction_that_is_open() {
     let cluster = Cluster::start(1, plain()).await;
     cluster.append(&[in_transaction(7, 0), in_transaction(7, 1)]);
