@@ -588,8 +588,15 @@ impl Repair<'_> {
             source.has_own_epochs || piece.has_epochs(&source.log.epochs, offsets.clone());
         // A replica with such a batch may have the right history (`prefer_other_history`).
         let ends_elsewhere = source.node().is_none() && piece.has_batch_across(offsets.end);
-        if piece.end <= offsets.start || !has_epochs || ends_elsewhere {
-            return Err(failed("it has other records"));
+        let difference = [
+            (piece.end <= offsets.start, "none at all"),
+            (!has_epochs, "of other leader epochs"),
+            (ends_elsewhere, "a batch across their end"),
+        ];
+        if let Some((_, how)) = difference.into_iter().find(|it| it.0) {
+            let (first, last) = (offsets.start, offsets.end.get() - 1);
+            let why = format!("it has other records at the offsets {first} to {last}: {how}");
+            return Err(failed(&why));
         }
         piece.end = piece.end.min(offsets.end);
         Ok(piece)
