@@ -61,11 +61,14 @@ impl LogPiece {
     /// Whether the batches that begin within `offsets` have the epochs of this history. If so, they are
     /// the records that the history was taken from, even if the log was truncated since.
     pub fn has_epochs(&self, epochs: &LeaderEpochCache, offsets: Range<Offset>) -> bool {
-        self.headers().all(|header| {
-            let base = Offset::try_from(header.base_offset).ok();
-            let base = base.filter(|base| offsets.contains(base));
-            base.is_none_or(|base| epochs.epoch_at(base) == header.epoch())
-        })
+        (self.epochs())
+            .all(|(base, epoch)| !offsets.contains(&base) || epochs.epoch_at(base) == epoch)
+    }
+
+    /// The base offset and the leader epoch of each batch.
+    pub fn epochs(&self) -> impl Iterator<Item = (Offset, Option<LeaderEpoch>)> {
+        let headers = self.headers();
+        headers.filter_map(|it| Some((Offset::try_from(it.base_offset).ok()?, it.epoch())))
     }
 
     /// Whether a batch with records begins below `offset`, and ends above it.
@@ -180,17 +183,10 @@ impl Log {
         if state.compactions() != version {
             return Err(LogError::Replaced(self.folder().to_owned()).into());
         }
-        let mut aborted = Vec::new();
-        for segment in state.segments_from(from) {
-            let has_all = (segment.aborted()).for_overlapping(from, end, |it| aborted.push(*it));
-            if has_all {
-                break;
-            }
-        }
         Ok(LogPiece {
             batches: read.data.into_iter().next().unwrap_or_default(),
             end,
-            aborted,
+            aborted: state.map_aborted(from, end, |it| *it),
         })
     }
 
@@ -502,7 +498,6 @@ impl SegmentRewrite {
         self.transactions.add(header);
         if let Some(aborted) = aborted.filter(|_| header.is_control() && header.count > 0) {
             self.new.aborted_mut().push(aborted);
-            self.log.state().note_aborted();
         }
         Ok(())
     }

@@ -136,6 +136,10 @@ impl Segment {
         &self.aborted
     }
 
+    pub(crate) fn has_aborted(&self) -> bool {
+        self.aborted.checkpoint().entries > 0
+    }
+
     pub(crate) fn aborted_mut(&mut self) -> &mut TransactionIndex {
         &mut self.aborted
     }

@@ -135,18 +135,8 @@ impl TransactionIndex {
         })
     }
 
-    /// Adds producer id and first offset of the transactions that overlap `from..upto`. Returns
-    /// whether it is certain that later segments have no more of them.
-    pub(crate) fn collect(
-        &self,
-        from: Offset,
-        upto: Offset,
-        found: &mut Vec<(ProducerId, Offset)>,
-    ) -> bool {
-        self.for_overlapping(from, upto, |it| found.push((it.producer_id, it.first)))
-    }
-
-    /// Like `collect`, with the whole entries.
+    /// Visits the transactions that overlap `from..upto`. Returns whether it is certain that later
+    /// segments have no more of them.
     pub(crate) fn for_overlapping(
         &self,
         from: Offset,

@@ -108,10 +108,9 @@ impl LogState {
             !recovered.segments.is_empty(),
             "a log has at least one segment"
         );
-        let has_aborted = |segment: &Segment| segment.aborted().checkpoint().entries > 0;
         Self {
             name: Box::default(),
-            may_have_aborted: recovered.segments.iter().any(has_aborted),
+            may_have_aborted: recovered.segments.iter().any(Segment::has_aborted),
             segments: recovered.segments,
             log_start: recovered.log_start,
             local_start: recovered.local_start,

@@ -62,11 +62,6 @@ impl LogState {
         self.epochs.truncate_from_end(start);
     }
 
-    /// Notes that a segment which is being written has an aborted transaction.
-    pub(crate) fn note_aborted(&mut self) {
-        self.may_have_aborted = true;
-    }
-
     /// Accounts for a batch that was missing from the segment at `base`.
     pub(crate) fn add_repaired(&mut self, base: Offset, header: &BatchHeader) {
         if header.base() >= self.log_start {

@@ -7,6 +7,7 @@ use chronik_base::ids::{Offset, ProducerId};
 use super::{AppendState, LogState};
 use crate::log::leader_epochs::LeaderEpochCache;
 use crate::log::producer_state::ProducerStateManager;
+use crate::log::segment::transaction_index::AbortedTransaction;
 use crate::log::segment::{Segment, SegmentFile};
 
 impl LogState {
@@ -53,12 +54,22 @@ impl LogState {
         from: Offset,
         upto: Offset,
     ) -> Vec<(ProducerId, Offset)> {
+        self.map_aborted(from, upto, |it| (it.producer_id, it.first))
+    }
+
+    /// Like `aborted_transactions`, with what `map` takes from each entry.
+    pub(crate) fn map_aborted<T>(
+        &self,
+        from: Offset,
+        upto: Offset,
+        map: impl Fn(&AbortedTransaction) -> T,
+    ) -> Vec<T> {
         if !self.may_have_aborted {
             return Vec::new();
         }
         let mut found = Vec::new();
         for segment in self.segments_from(from) {
-            if segment.aborted().collect(from, upto, &mut found) {
+            if (segment.aborted()).for_overlapping(from, upto, |it| found.push(map(it))) {
                 break;
             }
         }
@@ -102,6 +113,7 @@ impl LogState {
         let first = self.segments.iter().position(|it| it.base() == replaced[0]);
         let first =
             first.expect("segments are removed only under the maintenance lock, which is held");
+        self.may_have_aborted |= compacted.has_aborted();
         self.segments
             .splice(first..first + replaced.len(), [compacted]);
         self.compactions += 1;

@@ -1,5 +1,6 @@
 //! Decides which replicas a repair copies from, and which segments it has to replace.
 
+use std::fmt;
 use std::ops::Range;
 
 use chronik_base::ids::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
@@ -13,6 +14,15 @@ pub(super) enum Place {
     /// A node, and its registration.
     Node(NodeId, BrokerEpoch),
     Store(ManifestLocation),
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Node(node, _) => write!(f, "node {node}"),
+            Self::Store(_) => f.write_str("the object store"),
+        }
+    }
 }
 
 /// Another copy of a log, and what it has of this one's records.
@@ -35,10 +45,17 @@ struct OpenHole {
     disputed_from: Offset,
 }
 
+/// The offsets of a log's holes, with neighbours joined.
+pub(super) fn runs_of_holes(log: &LogSummary) -> Vec<Range<Offset>> {
+    let runs = log.holes.chunk_by(|hole, next| hole.end == next.start);
+    runs.map(|run| run[0].start..run[run.len() - 1].end)
+        .collect()
+}
+
 fn open_holes(own: &LogSummary, others: &[(NodeId, ReplicaSummary)]) -> Vec<OpenHole> {
     let mut open = Vec::new();
-    for run in own.holes.chunk_by(|hole, next| hole.end == next.start) {
-        let (mut start, end) = (run[0].start.max(own.log_start), run[run.len() - 1].end);
+    for run in runs_of_holes(own) {
+        let (mut start, end) = (run.start.max(own.log_start), run.end);
         while let Some((epoch, span)) = own.epochs.span_at(start).filter(|_| start < end) {
             let offsets = start..span.end.min(own.offsets.end);
             if offsets.is_empty() || offsets.end > end {
@@ -104,8 +121,9 @@ impl Source {
     /// The uploaded records. The store does not say how far they are compacted: they count as not compacted
     /// at all, and the caller of [`segments_to_replace`] first looks for what may have been purged.
     ///
-    /// Each batch must have the epoch that the own log has for it. But the copy of a compacted log does not
-    /// know the epochs of the batches that were gone by then. There the last uploaded epoch is the proof.
+    /// Each batch must have the epoch that the own log has for it, or one that a hole may hide. But the copy
+    /// of a compacted log does not know the epochs of the batches that were gone by then. There the last
+    /// uploaded epoch is the proof.
     pub(super) fn store(own: &LogSummary, remote: &RemoteLog, is_compacted: bool) -> Option<Self> {
         let uploaded = Some(remote.log_start..remote.end).filter(|it| !it.is_empty())?;
         let last = Offset::new(remote.end.get() - 1);
@@ -137,6 +155,17 @@ impl Source {
     /// The end of what it has.
     pub(super) fn end(&self) -> Offset {
         self.intact.last().map_or(Offset::FIRST, |it| it.end)
+    }
+
+    /// Counts these offsets as missing.
+    pub(super) fn exclude(&mut self, offsets: &Range<Offset>) {
+        let parts = self.intact.iter().flat_map(|it| {
+            [
+                it.start..it.end.min(offsets.start),
+                it.start.max(offsets.end)..it.end,
+            ]
+        });
+        self.intact = parts.filter(|it| !it.is_empty()).collect();
     }
 
     /// How far it is intact from an offset on. `None` if it lacks that one.

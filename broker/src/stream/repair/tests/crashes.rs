@@ -1,11 +1,12 @@
 //! Damage that a start finds after a crash, where the checkpoint does not know the batches.
 
-use chronik_base::ids::{LeaderEpoch, Offset};
+use chronik_base::ids::{LeaderEpoch, NodeId, Offset};
 use chronik_base::io::disk::sim::Damage;
 use chronik_base::record::{BatchBuilder, Compression};
 
 use super::cluster::{Cluster, Stop};
-use super::{assert_heals, flip, numbered, plain, segment, with_30_records};
+use super::{assert_heals, flip, numbered, offsets, plain, segment, with_30_records};
+use crate::metadata::Command;
 use crate::stream::testing::stored_batch;
 use crate::wal::Admission;
 
@@ -55,7 +56,7 @@ async fn no_flipped_bit_in_the_last_header_of_a_sealed_segment_ends_the_log() {
 }
 
 /// Appends three batches of each epoch to the replica on a node.
-fn append_epochs(cluster: &Cluster, at: usize, epochs: &[i32]) {
+pub(super) fn append_epochs(cluster: &Cluster, at: usize, epochs: &[i32]) {
     let log = cluster.log(at);
     for epoch in epochs.iter().flat_map(|epoch| [*epoch; 3]) {
         let end = log.offsets().log_end;
@@ -136,6 +137,24 @@ async fn rule_22_a_segment_whose_batches_do_not_fit_those_of_the_copy_is_replace
     cluster.scrub(1);
     cluster.until("repair", Cluster::is_intact).await;
     assert_eq!(cluster.consume(1, 0).0, cluster.consume(0, 0).0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_22_a_leader_whose_batches_do_not_fit_the_only_copy_serves_its_other_records() {
+    let mut cluster = Cluster::start(2, plain()).await;
+    let pair = BatchBuilder::new(Compression::None).record(1000, None, None);
+    let pair = pair.record(1000, None, None).build();
+    cluster.append_to(&[0], &numbered(0..8));
+    cluster.append_to(&[1], &[numbered(0..3), vec![pair], numbered(5..8)].concat());
+    let node = NodeId::new(1);
+    let epoch = cluster.plane_image().node(node).expect("registered").epoch;
+    cluster.command(Command::FenceNode { node, epoch });
+    crash_twice(&mut cluster, 0);
+    flip(&cluster, 0, 4, 80, 0);
+    cluster.restart(0);
+    cluster.until("leader", |it| it.serving() == Some(0)).await;
+    assert!(cluster.log(0).is_unrepairable());
+    assert_eq!(offsets(&cluster, 0, 5).0, [5, 6, 7]);
 }
 
 #[tokio::test(start_paused = true)]

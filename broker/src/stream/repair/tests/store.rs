@@ -1,8 +1,10 @@
-//! Compacted logs that are repaired from the object store, whose copy is compacted more, less or as much.
+//! Logs that are repaired from the object store. Its copy may have epochs that recovery could not see, and
+//! may be compacted more, less or as much.
 
 use chronik_base::io::rng::Rng;
 
 use super::cluster::Record;
+use super::crashes::append_epochs;
 use super::random::{random_batches, seeds, table};
 use super::*;
 
@@ -10,6 +12,58 @@ fn tombstone(key: i64) -> Bytes {
     let key = format!("{key:02}");
     let batch = BatchBuilder::new(Compression::None);
     batch.record(1000, Some(key.as_bytes()), None).build()
+}
+
+/// The only replica and the store have three batches of each of these epochs. The replica's first segment
+/// and its checkpoint are then replaced by copies with six records.
+async fn with_lost_epochs(own: &[i32], uploaded: &[i32]) -> (Cluster, Cluster) {
+    let mut cluster = Cluster::start(1, plain()).await;
+    let store = Cluster::start(1, plain()).await;
+    append_epochs(&cluster, 0, &own[..2]);
+    cluster.logs(0).close().expect("checkpointed");
+    let older = Damage::Restore(cluster.disks[0].copy());
+    append_epochs(&cluster, 0, &own[2..]);
+    append_epochs(&store, 0, uploaded);
+    cluster.upload(store.log(0));
+    cluster.stop(0, Stop::Clean);
+    for (path, _) in cluster.disks[0].files(Path::new("data")) {
+        let name = path.to_string_lossy();
+        if path == segment(0) || (name.contains("checkpoint") && !name.contains("seal")) {
+            cluster.damage(0, &path, &older);
+        }
+    }
+    cluster.restart(0);
+    let hole = Offset::new(6)..Offset::new(10);
+    assert_eq!(cluster.log(0).damage().ranges, [hole]);
+    assert_eq!(
+        cluster.log(0).epoch_at(Offset::new(9)).map(|it| it.get()),
+        Some(own[1])
+    );
+    (cluster, store)
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_22_the_store_fills_a_hole_in_which_an_epoch_began() {
+    for epochs in [[1, 1, 2, 2], [1, 1, 2, 3], [1, 1, 3, 3]] {
+        let (cluster, store) = with_lost_epochs(&epochs, &epochs).await;
+        cluster.until("repair", Cluster::is_intact).await;
+        assert_eq!(cluster.consume(0, 0).0, store.consume(0, 0).0);
+        let epoch = cluster.log(0).epoch_at(Offset::new(6));
+        assert_eq!(epoch.map(|it| it.get()), Some(epochs[2]));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_22_a_store_of_another_history_repairs_nothing_and_the_other_records_are_served() {
+    // It has other records before the hole, or newer ones in it than those that follow it.
+    for uploaded in [[1, 2, 2, 2], [1, 1, 3, 3]] {
+        let (cluster, _store) = with_lost_epochs(&[1, 1, 2, 2, 3], &uploaded).await;
+        cluster.until("leader", |it| it.serving().is_some()).await;
+        assert!(cluster.log(0).is_unrepairable());
+        assert_eq!(offsets(&cluster, 0, 10).0, [10, 11, 12, 13, 14]);
+        let is_reported = |it: &Cluster| it.registration().is_unrepairable(NodeId::new(0));
+        cluster.until("report", is_reported).await;
+    }
 }
 
 /// A replica that has purged the tombstone of key 0, and a store that has its first `uploaded` batches.

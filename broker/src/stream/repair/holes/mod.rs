@@ -1,19 +1,22 @@
 //! Rule 22: fills the holes of this node's replicas with the batches of other replicas, or of the
 //! object store.
 
+mod copies;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_base::ids::{NodeId, Offset, TopicPartition};
+use chronik_base::ids::{NodeId, Offset, PartitionEpoch, TopicPartition};
 use chronik_base::io::rate_limited_log::RateLimitedLog;
 use tokio::time::{Instant, sleep};
 
-use super::sources::{Place, Source, compacted_end, first_lacking, segments_to_replace, source_of};
+use self::copies::Mismatch;
+use super::sources::{Source, compacted_end, first_lacking, segments_to_replace, source_of};
 use super::{PIECE_BYTES, Repairs, is_available, on_disk};
 use crate::log::segment::Hole;
-use crate::log::{LogPiece, LogSummary, SegmentHoles, SegmentRewrite};
+use crate::log::{LogSummary, SegmentHoles, SegmentRewrite};
 use crate::metadata::PartitionRegistration;
 use crate::stream::{Partition, PartitionError};
 
@@ -35,21 +38,25 @@ enum RepairError {
     Source(String),
     #[error("{0}")]
     Store(String),
+    #[error("{0}")]
+    Mismatch(String, Mismatch),
 }
 
 /// A replica whose last attempt has repaired nothing.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 struct Retry {
     at: Instant,
     delay: Duration,
     /// Since when reads from the object store fail.
     store_fails_since: Option<Instant>,
+    mismatches: Vec<Mismatch>,
 }
 
 /// One attempt to repair a replica.
 struct Repair<'a> {
     repairs: &'a Repairs,
     partition: &'a Arc<Partition>,
+    partition_epoch: PartitionEpoch,
     own: LogSummary,
     sources: Vec<Source>,
     /// Whether any of the copies may be.
@@ -78,17 +85,20 @@ impl Repairs {
             }
             let mut has_progressed = false;
             for id in ids {
-                let retry = retries.get(&id).copied();
+                let is_due = retries.get(&id).is_none_or(|it| it.at <= Instant::now());
                 let partition = self.manager.get(&id).filter(|it| it.log().is_damaged());
-                let Some(partition) =
-                    partition.filter(|_| retry.is_none_or(|it| it.at <= Instant::now()))
-                else {
+                let Some(partition) = partition.filter(|_| is_due) else {
                     continue;
                 };
-                let store_fails_since = retry.and_then(|it| it.store_fails_since);
+                let retry = retries.remove(&id);
+                let delay = (retry.as_ref())
+                    .map_or(MIN_RETRY_DELAY, |it| MAX_RETRY_DELAY.min(it.delay * 2));
+                let store_fails_since = retry.as_ref().and_then(|it| it.store_fails_since);
+                let mut mismatches = retry.map_or_else(Vec::new, |it| it.mismatches);
                 let is_store_lost =
                     store_fails_since.is_some_and(|it| it.elapsed() >= STORE_PATIENCE);
-                let repaired = Box::pin(self.repair(&partition, is_store_lost)).await;
+                let repaired =
+                    Box::pin(self.repair(&partition, is_store_lost, &mut mismatches)).await;
                 partition.log().update_damage();
                 if let Err(error) = &repaired
                     && let Some(line) = FAILURES.line()
@@ -97,16 +107,17 @@ impl Repairs {
                 }
                 if matches!(repaired, Ok(true)) {
                     has_progressed = true;
-                    retries.remove(&id);
                 } else {
-                    let delay =
-                        retry.map_or(MIN_RETRY_DELAY, |it| MAX_RETRY_DELAY.min(it.delay * 2));
                     let has_store_failed = matches!(repaired, Err(RepairError::Store(_)));
+                    if let Err(RepairError::Mismatch(_, mismatch)) = repaired {
+                        mismatches.push(mismatch);
+                    }
                     let retry = Retry {
                         at: Instant::now() + delay,
                         delay,
                         store_fails_since: has_store_failed
                             .then(|| store_fails_since.unwrap_or_else(Instant::now)),
+                        mismatches,
                     };
                     retries.insert(id, retry);
                 }
@@ -119,11 +130,12 @@ impl Repairs {
         }
     }
 
-    /// Returns whether anything was repaired.
+    /// Returns whether anything was repaired. Drops the mismatches that may no longer hold.
     async fn repair(
         &self,
         partition: &Arc<Partition>,
         is_store_lost: bool,
+        mismatches: &mut Vec<Mismatch>,
     ) -> Result<bool, RepairError> {
         let (id, log, node) = (partition.id(), partition.log(), self.manager.node);
         if log.is_unrepairable() {
@@ -167,6 +179,7 @@ impl Repairs {
         let mut repair = Repair {
             repairs: self,
             partition,
+            partition_epoch: registration.partition_epoch,
             sources,
             is_compacted,
             is_uploaded: store.is_some(),
@@ -177,15 +190,9 @@ impl Repairs {
                 .unwrap_or_default(),
         };
         let segments = log.segment_holes();
-        let is_repaired = match store {
-            Some(store) if is_compacted => {
-                Box::pin(repair.fill_compacted(&segments, registration, store)).await?
-            }
-            store => {
-                repair.sources.extend(store);
-                repair.fill(&segments, registration).await?
-            }
-        };
+        mismatches.retain(|it| it.partition_epoch == registration.partition_epoch);
+        let is_repaired =
+            Box::pin(repair.fill_from_all(&segments, registration, store, mismatches)).await?;
         if is_repaired {
             return Ok(true);
         }
@@ -230,6 +237,27 @@ async fn replay(partition: &Arc<Partition>) -> Result<bool, RepairError> {
 }
 
 impl Repair<'_> {
+    /// Like `fill`, with the store too, and without what earlier attempts have found to be other records.
+    async fn fill_from_all(
+        &mut self,
+        segments: &[SegmentHoles],
+        registration: &PartitionRegistration,
+        mut store: Option<Source>,
+        mismatches: &[Mismatch],
+    ) -> Result<bool, RepairError> {
+        if !self.is_compacted {
+            self.sources.extend(store.take());
+        }
+        for mismatch in mismatches {
+            mismatch.remove_from(&mut self.sources);
+        }
+        // A compacted log takes all that the store has, or nothing.
+        match store.filter(|_| !mismatches.iter().any(Mismatch::is_of_store)) {
+            Some(store) => Box::pin(self.fill_compacted(segments, registration, store)).await,
+            None => self.fill(segments, registration).await,
+        }
+    }
+
     /// Repairs the first segment for which that is possible. Returns whether there was one.
     async fn fill(
         &mut self,
@@ -253,6 +281,10 @@ impl Repair<'_> {
                     if self.prefer_other_history(segment, registration).await? =>
                 {
                     self.replace(segments, at, true).await?
+                }
+                Err(error @ RepairError::Local(_)) => {
+                    self.check_ends(segment).await?;
+                    return Err(error);
                 }
                 repaired => repaired?,
             };
@@ -560,46 +592,6 @@ impl Repair<'_> {
             step(it, &mut rewrite).map(|()| rewrite)
         })
         .await
-    }
-
-    /// Reads the beginning of these offsets from a source.
-    async fn copy(&self, source: &Source, offsets: Range<Offset>) -> Result<LogPiece, RepairError> {
-        let (peers, id) = (&self.repairs.peers, self.partition.id());
-        let (read, name) = match source.place {
-            Place::Node(node, _) => (
-                peers.read_piece(node, id, offsets.start),
-                format!("node {node}"),
-            ),
-            Place::Store(manifest) => (
-                peers.read_uploaded(id, manifest, offsets.clone()),
-                "the object store".to_owned(),
-            ),
-        };
-        let failed = |why: &str| {
-            let text = format!("reading from {name}: {why}");
-            match source.place {
-                Place::Node(..) => RepairError::Source(text),
-                Place::Store(_) => RepairError::Store(text),
-            }
-        };
-        let read = read.await;
-        let mut piece = read.map_err(|why| failed(&why))?;
-        let has_epochs =
-            source.has_own_epochs || piece.has_epochs(&source.log.epochs, offsets.clone());
-        // A replica with such a batch may have the right history (`prefer_other_history`).
-        let ends_elsewhere = source.node().is_none() && piece.has_batch_across(offsets.end);
-        let difference = [
-            (piece.end <= offsets.start, "none at all"),
-            (!has_epochs, "of other leader epochs"),
-            (ends_elsewhere, "a batch across their end"),
-        ];
-        if let Some((_, how)) = difference.into_iter().find(|it| it.0) {
-            let (first, last) = (offsets.start, offsets.end.get() - 1);
-            let why = format!("it has other records at the offsets {first} to {last}: {how}");
-            return Err(failed(&why));
-        }
-        piece.end = piece.end.min(offsets.end);
-        Ok(piece)
     }
 
     /// Fails if a source has dropped or purged records since its summary, on which the choice of the

@@ -1,0 +1,140 @@
+//! Reads batches from another copy of a log, and checks that they fit into this one.
+
+use std::ops::Range;
+
+use chronik_base::ids::{BrokerEpoch, NodeId, Offset, PartitionEpoch};
+
+use super::{Repair, RepairError};
+use crate::log::{LogPiece, SegmentHoles};
+use crate::stream::repair::sources::{Place, Source, runs_of_holes, source_of};
+
+/// Offsets at which a source has other records than this log had. A retry would read the same, so later
+/// attempts count them as missing there.
+#[derive(Debug, Clone)]
+pub(super) struct Mismatch {
+    /// `None` is the object store.
+    node: Option<(NodeId, BrokerEpoch)>,
+    offsets: Range<Offset>,
+    /// With another leader or ISR, this log may be the one that has to give way.
+    pub(super) partition_epoch: PartitionEpoch,
+}
+
+impl Mismatch {
+    pub(super) fn is_of_store(&self) -> bool {
+        self.node.is_none()
+    }
+
+    pub(super) fn remove_from(&self, sources: &mut [Source]) {
+        for source in sources.iter_mut().filter(|it| it.node() == self.node) {
+            source.exclude(&self.offsets);
+        }
+    }
+}
+
+impl Repair<'_> {
+    /// Reads the beginning of these offsets from a source.
+    pub(super) async fn copy(
+        &self,
+        source: &Source,
+        offsets: Range<Offset>,
+    ) -> Result<LogPiece, RepairError> {
+        let mut piece = self.read(source, offsets.clone()).await?;
+        if piece.end <= offsets.start {
+            let why = format!("it has no records from offset {} on", offsets.start);
+            return Err(read_error(source, &why));
+        }
+        let has_epochs =
+            source.has_own_epochs || piece.has_epochs(&source.log.epochs, offsets.clone());
+        if source.node().is_some() {
+            // A batch across the end may be of the right history (`prefer_other_history`).
+            if !has_epochs {
+                return Err(read_error(source, "its log has changed meanwhile"));
+            }
+        } else if piece.has_batch_across(offsets.end) {
+            return Err(self.mismatch(source, offsets, "a batch across their end"));
+        } else if !has_epochs && !self.has_lost_epochs(source, &piece, &offsets).await? {
+            return Err(self.mismatch(source, offsets, "other leader epochs"));
+        }
+        piece.end = piece.end.min(offsets.end);
+        Ok(piece)
+    }
+
+    /// Whether the epochs that the store has and this log lacks may have been lost with its holes.
+    /// Recovery counts a hole to the epoch before it if nothing tells its own. The store has only
+    /// committed records, so they are right if they continue those before the hole.
+    async fn has_lost_epochs(
+        &self,
+        store: &Source,
+        piece: &LogPiece,
+        offsets: &Range<Offset>,
+    ) -> Result<bool, RepairError> {
+        let own = &self.own.epochs;
+        let mut others: Vec<_> = piece.epochs().collect();
+        others.retain(|(base, epoch)| offsets.contains(base) && *epoch != own.epoch_at(*base));
+        for holes in runs_of_holes(&self.own) {
+            let count = others.len();
+            others.retain(|(base, epoch)| {
+                let possible = own.epoch_at(*base)..=own.epoch_at(holes.end);
+                !(holes.contains(base) && possible.contains(epoch))
+            });
+            if others.len() < count && !self.shares_batch_before(store, holes.start).await? {
+                return Ok(false);
+            }
+        }
+        Ok(others.is_empty())
+    }
+
+    /// Whether the record before an offset has the same epoch in both copies, or one of them begins there.
+    async fn shares_batch_before(&self, source: &Source, end: Offset) -> Result<bool, RepairError> {
+        if end <= self.own.offsets.start.max(source.start()) {
+            return Ok(true);
+        }
+        let last = Offset::new(end.get() - 1);
+        let piece = self.read(source, last..end).await?;
+        let batch = piece.epochs().take_while(|(base, _)| *base < end).last();
+        Ok(batch.is_some_and(|(_, epoch)| epoch == self.own.epochs.epoch_at(last)))
+    }
+
+    /// Fails if the source of a hole has a batch across one of its ends, so that it can never be filled.
+    pub(super) async fn check_ends(&self, segment: &SegmentHoles) -> Result<(), RepairError> {
+        for hole in segment.holes.iter().filter(|it| !it.offsets.is_empty()) {
+            let Range { start, end } = hole.offsets;
+            for (inside, boundary) in [(start, start), (Offset::new(end.get() - 1), end)] {
+                if let Some((source, _)) = source_of(&self.sources, inside)
+                    && (self.copy(source, inside..end).await?).has_batch_across(boundary)
+                {
+                    return Err(self.mismatch(source, start..end, "a batch across an end"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn read(&self, source: &Source, offsets: Range<Offset>) -> Result<LogPiece, RepairError> {
+        let (peers, id) = (&self.repairs.peers, self.partition.id());
+        let read = match source.place {
+            Place::Node(node, _) => peers.read_piece(node, id, offsets.start),
+            Place::Store(manifest) => peers.read_uploaded(id, manifest, offsets),
+        };
+        read.await.map_err(|why| read_error(source, &why))
+    }
+
+    fn mismatch(&self, source: &Source, offsets: Range<Offset>, how: &str) -> RepairError {
+        let (place, first, last) = (source.place, offsets.start, offsets.end.get() - 1);
+        let text = format!("{place} has other records at the offsets {first} to {last}: {how}");
+        let mismatch = Mismatch {
+            node: source.node(),
+            offsets,
+            partition_epoch: self.partition_epoch,
+        };
+        RepairError::Mismatch(text, mismatch)
+    }
+}
+
+fn read_error(source: &Source, why: &str) -> RepairError {
+    let text = format!("reading from {}: {why}", source.place);
+    match source.place {
+        Place::Node(..) => RepairError::Source(text),
+        Place::Store(_) => RepairError::Store(text),
+    }
+}
