@@ -44,7 +44,7 @@ pub(super) const STRAY: &str = "stray";
 /// Bytes that were set aside are deleted to make room for newer ones.
 pub(super) const SET_ASIDE_LIMIT: &str = "set_aside_limit";
 /// A leader without an object store gives up the remote log, which its own log may not continue.
-pub(crate) const NO_OBJECT_STORE: &str = "no_object_store";
+const NO_OBJECT_STORE: &str = "no_object_store";
 
 /// Why the log start moves forward.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -166,6 +166,15 @@ impl SetAsideReason {
             Self::Damaged => "damaged",
             Self::Truncated(reason) => reason.name(),
         }
+    }
+}
+
+/// Logs and counts that a node without an object store has given up the uploaded copy of a log.
+pub(super) fn record_given_up_uploads(log: &str, offsets: u64, bytes: u64) {
+    if offsets > 0 {
+        let (reason, items) = (NO_OBJECT_STORE, offsets);
+        deletion::count(reason, Amount { items, bytes });
+        tracing::warn!(%log, reason, offsets, "gave up the remote log; the existing backups keep its records");
     }
 }
 

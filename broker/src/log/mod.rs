@@ -66,7 +66,6 @@ pub use broker_topic_stats::{BrokerTopicMetrics, ClientBytes, TopicCounter, Topi
 pub use config::{
     CleanupPolicy, LogConfig, LogManagerOptions, RemotePolicy, TieringConfig, TopicCompression,
 };
-pub(crate) use deletion::NO_OBJECT_STORE;
 pub use deletion::{DELETION_REASONS, RemovalReason, StartReason, TruncationReason};
 pub use digest::{DigestQueue, RangeDigest};
 pub use dir_status::{DirState, DirStatus, LogCounters, NodeLogState};

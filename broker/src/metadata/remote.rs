@@ -93,6 +93,11 @@ impl RemoteLog {
         self.end.max(self.log_start)
     }
 
+    /// The number of uploaded offsets from the log start on.
+    pub fn offset_count(&self) -> u64 {
+        self.next_offset().since(self.log_start)
+    }
+
     /// No leader of a later epoch has uploaded anything. So a record of a later epoch below `end` is not
     /// the one in the store.
     pub fn uploader_epoch(&self) -> Option<LeaderEpoch> {

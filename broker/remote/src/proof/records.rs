@@ -155,10 +155,7 @@ pub(crate) fn count_given_up(given_up: GivenUp<'_>) {
         }
     };
     let amount = Amount {
-        items: logs
-            .iter()
-            .map(|it| it.next_offset().since(it.log_start))
-            .sum(),
+        items: logs.iter().map(|it| it.offset_count()).sum(),
         bytes: logs.iter().map(|it| it.bytes).sum(),
     };
     if amount.items > 0 {

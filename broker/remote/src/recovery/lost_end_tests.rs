@@ -143,9 +143,13 @@ async fn rule_8_a_wrong_url_of_the_store_does_not_let_a_short_log_lead() {
         leader.bucket.remove(&key);
     }
     let leader = lose_end(leader, 50);
-    drop(leader.ownership.send_replace(Err(NotOwner::Diverged)));
-    pass(MINUTE).await;
-    assert_eq!(orders(&leader).led_epoch(), None);
+    // The URL names an empty prefix, or that of another cluster.
+    let (store, key) = ("s3://typo".to_owned(), "claim".to_owned());
+    for why in [NotOwner::Missing { store, key }, NotOwner::Diverged] {
+        drop(leader.ownership.send_replace(Err(why)));
+        pass(MINUTE).await;
+        assert_eq!(orders(&leader).led_epoch(), None);
+    }
     accept_loss(&leader);
     pass(MINUTE).await;
     assert!(orders(&leader).led_epoch().is_some());

@@ -8,6 +8,7 @@ use chronik_base::ids::{LeaderEpoch, Offset, ProducerId};
 use chronik_base::record::{BatchBuilder, EndTransactionMarker, TransactionResult, batch};
 
 use super::Log;
+use crate::log::deletion;
 use crate::log::error::{AppendError, LogError};
 use crate::log::producer_state::ProducerReset;
 use crate::log::segment::index::IndexTarget;
@@ -45,6 +46,11 @@ impl LogState {
 }
 
 impl Log {
+    /// Counts the uploaded records that the metadata has forgotten, because this node has no object store.
+    pub fn note_given_up_uploads(&self, offsets: u64, bytes: u64) {
+        deletion::record_given_up_uploads(self.name(), offsets, bytes);
+    }
+
     /// The store has this log's records below this offset.
     pub fn uploaded_end(&self) -> Offset {
         self.state.lock().uploaded_end()

@@ -3,14 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_base::deletion::{self, Amount};
 use chronik_base::ids::{LeaderEpoch, TopicPartition};
 use chronik_base::io::blocking;
 use chronik_base::io::rate_limited_log::RateLimitedLog;
 use tokio::sync::watch;
 
 use super::ReplicaManager;
-use crate::log::{NO_OBJECT_STORE, RemotePolicy};
+use crate::log::RemotePolicy;
 use crate::metadata::propose::propose_each;
 use crate::metadata::{
     Command, Image, LeaderRecovery, MAX_REMOTE_COMMITS, MetadataPlane, RemoteChange, RemoteCommit,
@@ -111,7 +110,8 @@ pub async fn skip_recoveries(manager: Arc<ReplicaManager>, metadata: Arc<dyn Met
             if let Ok(Ok(outcomes)) = reply {
                 let each = skipped.iter().zip(outcomes.chunks(2));
                 for (recovery, _) in each.filter(|it| it.1.iter().all(Result::is_ok)) {
-                    count_given_up(recovery);
+                    let (log, remote) = (recovery.partition().log(), recovery.remote_log());
+                    log.note_given_up_uploads(remote.offset_count(), remote.bytes);
                 }
             }
         }
@@ -131,16 +131,4 @@ fn skipping_commits(recovery: &LogRecovery) -> [RemoteCommit; 2] {
         leader_epoch: recovery.epoch(),
         change,
     })
-}
-
-fn count_given_up(recovery: &LogRecovery) {
-    let (partition, remote) = (recovery.partition(), recovery.remote_log());
-    let amount = Amount {
-        items: remote.next_offset().since(remote.log_start),
-        bytes: remote.bytes,
-    };
-    if amount.items > 0 {
-        deletion::count(NO_OBJECT_STORE, amount);
-        tracing::warn!(topic = %partition.topic(), partition = %partition.index(), reason = NO_OBJECT_STORE, offsets = amount.items, "gave up the remote log; the existing backups keep its records");
-    }
 }

@@ -477,7 +477,7 @@ fn rule_20_a_node_without_a_store_leads_with_what_it_has_and_gives_the_remote_lo
         remote.map(|it| (it.end, it.manifest)),
         Some((Offset::FIRST, None))
     );
-    let given_up = chronik_base::deletion::total(crate::log::NO_OBJECT_STORE);
+    let given_up = chronik_base::deletion::total("no_object_store");
     assert!(given_up.items >= cluster.remote_log().end.since(Offset::FIRST));
     assert!(given_up.items > 0);
 }
