@@ -217,9 +217,6 @@ pub(super) fn run(args: RecoverQuorumArgs, global: &GlobalArgs) -> Result<(), Fa
 
 fn open(args: &RecoverQuorumArgs) -> Result<DataDir, Failure> {
     let path = &args.data_dir;
-    if path.try_exists().is_ok_and(|exists| !exists) {
-        return Err(Failure::Usage(format!("{} does not exist", path.display())));
-    }
     let opened = DataDir::open_stopped(Arc::new(RealDisk), path).map_err(|why| match why {
         DataDirError::InUse(_) => Failure::Usage(format!("{why}; stop its node first")),
         DataDirError::OnlyPartitions(_) => Failure::Usage(format!(

@@ -73,10 +73,10 @@ impl Moment {
     fn restore(
         &self,
         cluster: &Cluster,
-        disk: &SimDisk,
+        (disk, now): (&SimDisk, &Self),
         selects: impl Fn(&Path, bool) -> bool,
     ) -> u64 {
-        let (now, mut count) = (Self::of(disk), 0);
+        let mut count = 0;
         let partitions = cluster.partitions().into_iter();
         let ids: BTreeSet<_> = partitions.map(|it| it.0.topic.uuid().to_string()).collect();
         let is_deleted = |json: &Vec<u8>| {
@@ -151,20 +151,24 @@ impl Nemesis {
 
 fn finish_move(cluster: &Cluster, machine: &Machine, first_pass: &Moment, plan: DamagePlan) {
     let (disk, trace) = (machine.disk(), &cluster.env.trace);
+    let now = Moment::of(&disk);
     if plan == DamagePlan::Leftovers {
         // A replica that was removed meanwhile returns as an old copy, which is damage.
-        let folders = topic_ids(&disk);
-        if first_pass.topics.keys().any(|it| !folders.contains_key(it)) {
+        if first_pass
+            .topics
+            .keys()
+            .any(|it| !now.topics.contains_key(it))
+        {
             machine.set_damaged();
         }
-        let count = first_pass.restore(cluster, &disk, |_, is_there| !is_there);
+        let count = first_pass.restore(cluster, (&disk, &now), |_, is_there| !is_there);
         trace.count("leftover files", count);
         return note!(trace, "node {} gets {count} leftover files", machine.id);
     }
     machine.set_damaged();
     let can_lose_metadata = others_have_the_metadata(cluster, machine);
     let percent = [10, 50, 90][cluster.rng.below(3) as usize];
-    let count = first_pass.restore(cluster, &disk, |path, _| {
+    let count = first_pass.restore(cluster, (&disk, &now), |path, _| {
         let is_in = |name| path.starts_with(Path::new(DATA_DIR).join(name));
         let is_spared = !can_lose_metadata && METADATA_FILES.into_iter().any(is_in);
         !is_spared && cluster.chance(percent)

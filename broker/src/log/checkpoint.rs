@@ -95,6 +95,12 @@ pub struct LogCheckpoint {
 }
 
 impl LogCheckpoint {
+    /// The listed segment that begins at `base`.
+    pub(super) fn segment(&self, base: Offset) -> Option<&SegmentCheckpoint> {
+        let at = self.segments.binary_search_by_key(&base, |it| it.base);
+        Some(&self.segments[at.ok()?])
+    }
+
     /// Takes segments out of the list.
     fn unlist(&mut self, is_invalid: impl Fn(&SegmentCheckpoint) -> bool) {
         for segment in self.segments.extract_if(.., |it| is_invalid(it)) {

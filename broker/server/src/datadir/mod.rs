@@ -57,6 +57,8 @@ pub const JOURNAL_DIR: &str = "__commit";
 /// Why a data directory can't be used. Each message is one line with the path of the directory.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
+    #[error("the data directory {0} does not exist")]
+    Missing(PathBuf),
     #[error("the data directory {0} is in use by another process")]
     InUse(PathBuf),
     #[error(

@@ -18,6 +18,10 @@ impl DataDir {
     /// Locks the directory that has the metadata of a stopped node, whichever node that is. Changes no file.
     /// Returns `None` if no node has been part of a cluster with it.
     pub fn open_stopped(disk: Arc<dyn Disk>, path: &Path) -> Result<Option<Self>, DataDirError> {
+        // Any other error comes again below, with its context.
+        if disk.exists(path).is_ok_and(|exists| !exists) {
+            return Err(DataDirError::Missing(path.to_owned()));
+        }
         let Some(stored) = read_identity(&*disk, path)?.filter(|it| it.formed) else {
             return Ok(None);
         };

@@ -116,31 +116,37 @@ pub(super) fn load_checkpoint(
     root: &Path,
     clean_shutdown: bool,
 ) -> Result<(Checkpoint, CheckpointStatus), LogError> {
-    let (mut seal, mut status) = (None, CheckpointStatus::Valid);
+    let mut seal = None;
     if clean_shutdown {
         seal = Seal::read(disk, path).map_err(LogError::io("reading the seal of", path))?;
-        status = CheckpointStatus::CleanShutdown;
     }
-    let (copy_path, mut outdated, mut sealed) = (checkpoint::copy_path(path), Vec::new(), None);
+    let (copy_path, mut outdated) = (checkpoint::copy_path(path), Vec::new());
     for path in [path, &copy_path] {
         let loaded = checkpoint::load(disk, path).map_err(LogError::io("reading", path))?;
         let Some(checkpoint) = loaded else { continue };
         if seal.is_none_or(|it| it.is_of(&checkpoint)) {
-            sealed = Some((checkpoint, status));
-            break;
+            remove_outdated(disk, &outdated)?;
+            let status = if clean_shutdown {
+                CheckpointStatus::CleanShutdown
+            } else {
+                CheckpointStatus::Valid
+            };
+            return Ok((checkpoint, status));
         }
         tracing::warn!(path = %path.display(), "the log checkpoint is not that of the last shutdown");
         outdated.push((path, checkpoint));
     }
-    if let Some(seal) = seal.filter(|_| sealed.is_none() && !outdated.is_empty())
+    if let Some(seal) = seal.filter(|_| !outdated.is_empty())
         && seal.has_other_segments(disk, root)?
     {
         return Ok((outdated.swap_remove(0).1, CheckpointStatus::Valid));
     }
-    for (path, _) in outdated {
-        remove_durably(disk, path)?;
-    }
-    Ok(sealed.unwrap_or((Checkpoint::new(), CheckpointStatus::Missing)))
+    remove_outdated(disk, &outdated)?;
+    Ok((Checkpoint::new(), CheckpointStatus::Missing))
+}
+
+fn remove_outdated(disk: &dyn Disk, outdated: &[(&Path, Checkpoint)]) -> Result<(), LogError> {
+    (outdated.iter()).try_for_each(|(path, _)| remove_durably(disk, path))
 }
 
 fn remove_durably(disk: &dyn Disk, path: &Path) -> Result<(), LogError> {

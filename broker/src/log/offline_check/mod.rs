@@ -323,9 +323,7 @@ impl Check<'_> {
             let holes = holes.map_or(&[][..], Vec::as_slice);
             let checked = self.segment(&**disk, &path, content, segment, holes);
             self.report.unless_failed(&path, checked);
-            let known = (log.segments).binary_search_by_key(&segment.base, |it| it.base);
-            let known = known.ok().map(|at| &log.segments[at]);
-            self.indexes(folder, segment.base, known);
+            self.indexes(folder, segment.base, log.segment(segment.base));
         }
         let snapshots = offsets_of(".snapshot").chain(log.producer_snapshot);
         for at in snapshots.collect::<BTreeSet<_>>() {

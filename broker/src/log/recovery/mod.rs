@@ -377,9 +377,7 @@ impl<'a> Recovery<'a> {
     }
 
     fn known_segment(&self, base: Offset) -> Option<&'a SegmentCheckpoint> {
-        let known = &self.checkpoint?.segments;
-        let at = known.binary_search_by_key(&base, |it| it.base).ok()?;
-        Some(&known[at])
+        self.checkpoint?.segment(base)
     }
 
     fn newest_in_checkpoint(&self) -> Option<&SegmentCheckpoint> {
