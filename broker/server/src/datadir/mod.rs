@@ -58,7 +58,7 @@ pub const JOURNAL_DIR: &str = "__commit";
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
     #[error("the data directory {0} does not exist")]
-    Missing(PathBuf),
+    NotFound(PathBuf),
     #[error("the data directory {0} is in use by another process")]
     InUse(PathBuf),
     #[error(

@@ -20,7 +20,7 @@ impl DataDir {
     pub fn open_stopped(disk: Arc<dyn Disk>, path: &Path) -> Result<Option<Self>, DataDirError> {
         // Any other error comes again below, with its context.
         if disk.exists(path).is_ok_and(|exists| !exists) {
-            return Err(DataDirError::Missing(path.to_owned()));
+            return Err(DataDirError::NotFound(path.to_owned()));
         }
         let Some(stored) = read_identity(&*disk, path)?.filter(|it| it.formed) else {
             return Ok(None);
