@@ -39,6 +39,11 @@ impl Log {
         }
     }
 
+    /// From this offset on, the producer state will be computed again after the repairs.
+    pub fn unreplayed_from(&self) -> Option<Offset> {
+        self.state.lock().unreplayed_from()
+    }
+
     /// Recomputes [`Self::is_damaged`], after a repair, a truncation or retention.
     pub fn update_damage(&self) {
         let state = self.state.lock();

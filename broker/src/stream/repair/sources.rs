@@ -125,7 +125,8 @@ impl Source {
     /// of a compacted log does not know the epochs of the batches that were gone by then. There the last
     /// uploaded epoch is the proof.
     pub(super) fn store(own: &LogSummary, remote: &RemoteLog, is_compacted: bool) -> Option<Self> {
-        let uploaded = Some(remote.log_start..remote.end).filter(|it| !it.is_empty())?;
+        let start = remote.log_start.max(own.log_start);
+        let uploaded = Some(start..remote.end).filter(|it| !it.is_empty())?;
         let last = Offset::new(remote.end.get() - 1);
         let own_epoch = own.epochs.epoch_at(last).filter(|_| last < own.offsets.end);
         Some(Self {

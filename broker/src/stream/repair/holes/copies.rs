@@ -1,25 +1,36 @@
 //! Reads batches from another copy of a log, and checks that they fit into this one.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use chronik_base::ids::{BrokerEpoch, NodeId, Offset, PartitionEpoch};
+use tokio::time::Instant;
 
 use super::{Repair, RepairError};
 use crate::log::{LogPiece, SegmentHoles};
 use crate::stream::repair::sources::{Place, Source, runs_of_holes, source_of};
 
-/// Offsets at which a source has other records than this log had. A retry would read the same, so later
-/// attempts count them as missing there.
+/// After this time a source is read again, because its records may have been replaced.
+const MISMATCH_LIFETIME: Duration = Duration::from_mins(1);
+
+/// Offsets at which a source has other records than this log had. The next attempts count them as missing
+/// there.
 #[derive(Debug, Clone)]
 pub(super) struct Mismatch {
     /// `None` is the object store.
     node: Option<(NodeId, BrokerEpoch)>,
     offsets: Range<Offset>,
-    /// With another leader or ISR, this log may be the one that has to give way.
-    pub(super) partition_epoch: PartitionEpoch,
+    partition_epoch: PartitionEpoch,
+    found_at: Instant,
 }
 
 impl Mismatch {
+    /// With another leader or ISR, this log may be the one that has to give way. The acceptance of a loss
+    /// changes the partition epoch too, so each source is read again before records are given up.
+    pub(super) fn holds(&self, partition_epoch: PartitionEpoch) -> bool {
+        self.partition_epoch == partition_epoch && self.found_at.elapsed() < MISMATCH_LIFETIME
+    }
+
     pub(super) fn is_of_store(&self) -> bool {
         self.node.is_none()
     }
@@ -60,8 +71,8 @@ impl Repair<'_> {
     }
 
     /// Whether the epochs that the store has and this log lacks may have been lost with its holes.
-    /// Recovery counts a hole to the epoch before it if nothing tells its own. The store has only
-    /// committed records, so they are right if they continue those before the hole.
+    /// Recovery counts a hole beyond the checkpoint to the epoch before it, and asks for a replay from there.
+    /// The store has only committed records, so they are right if they continue those before the hole.
     async fn has_lost_epochs(
         &self,
         store: &Source,
@@ -69,13 +80,19 @@ impl Repair<'_> {
         offsets: &Range<Offset>,
     ) -> Result<bool, RepairError> {
         let own = &self.own.epochs;
+        let Some(guessed_from) = self.partition.log().unreplayed_from() else {
+            return Ok(false);
+        };
         let mut others: Vec<_> = piece.epochs().collect();
         others.retain(|(base, epoch)| offsets.contains(base) && *epoch != own.epoch_at(*base));
         for holes in runs_of_holes(&self.own) {
             let count = others.len();
+            let guessed = holes.start.max(guessed_from)..holes.end;
+            let is_last = holes.end >= self.own.offsets.end;
             others.retain(|(base, epoch)| {
-                let possible = own.epoch_at(*base)..=own.epoch_at(holes.end);
-                !(holes.contains(base) && possible.contains(epoch))
+                let is_in_order =
+                    own.epoch_at(*base) < *epoch && (is_last || *epoch <= own.epoch_at(holes.end));
+                !(guessed.contains(base) && is_in_order)
             });
             if others.len() < count && !self.shares_batch_before(store, holes.start).await? {
                 return Ok(false);
@@ -95,8 +112,16 @@ impl Repair<'_> {
         Ok(batch.is_some_and(|(_, epoch)| epoch == self.own.epochs.epoch_at(last)))
     }
 
-    /// Fails if the source of a hole has a batch across one of its ends, so that it can never be filled.
-    pub(super) async fn check_ends(&self, segment: &SegmentHoles) -> Result<(), RepairError> {
+    /// Turns the failure to write a segment into a mismatch, if the source of one of its holes has a batch
+    /// across an end of that hole.
+    pub(super) async fn explain(
+        &self,
+        segment: &SegmentHoles,
+        repaired: Result<bool, RepairError>,
+    ) -> Result<bool, RepairError> {
+        if !matches!(repaired, Err(RepairError::Local(_))) {
+            return repaired;
+        }
         for hole in segment.holes.iter().filter(|it| !it.offsets.is_empty()) {
             let Range { start, end } = hole.offsets;
             for (inside, boundary) in [(start, start), (Offset::new(end.get() - 1), end)] {
@@ -107,7 +132,7 @@ impl Repair<'_> {
                 }
             }
         }
-        Ok(())
+        repaired
     }
 
     async fn read(&self, source: &Source, offsets: Range<Offset>) -> Result<LogPiece, RepairError> {
@@ -126,6 +151,7 @@ impl Repair<'_> {
             node: source.node(),
             offsets,
             partition_epoch: self.partition_epoch,
+            found_at: Instant::now(),
         };
         RepairError::Mismatch(text, mismatch)
     }

@@ -91,7 +91,7 @@ impl Repairs {
                     continue;
                 };
                 let retry = retries.remove(&id);
-                let delay = (retry.as_ref())
+                let mut delay = (retry.as_ref())
                     .map_or(MIN_RETRY_DELAY, |it| MAX_RETRY_DELAY.min(it.delay * 2));
                 let store_fails_since = retry.as_ref().and_then(|it| it.store_fails_since);
                 let mut mismatches = retry.map_or_else(Vec::new, |it| it.mismatches);
@@ -111,6 +111,7 @@ impl Repairs {
                     let has_store_failed = matches!(repaired, Err(RepairError::Store(_)));
                     if let Err(RepairError::Mismatch(_, mismatch)) = repaired {
                         mismatches.push(mismatch);
+                        delay = MIN_RETRY_DELAY;
                     }
                     let retry = Retry {
                         at: Instant::now() + delay,
@@ -190,7 +191,7 @@ impl Repairs {
                 .unwrap_or_default(),
         };
         let segments = log.segment_holes();
-        mismatches.retain(|it| it.partition_epoch == registration.partition_epoch);
+        mismatches.retain(|it| it.holds(registration.partition_epoch));
         let is_repaired =
             Box::pin(repair.fill_from_all(&segments, registration, store, mismatches)).await?;
         if is_repaired {
@@ -216,6 +217,7 @@ impl Repairs {
         if log.set_unrepairable(true) {
             tracing::error!(
                 topic = %partition.topic(), partition = %partition.index(), first_offset = %lacking.start, last_offset = lacking.end.get() - 1,
+                copies_with_other_records = mismatches.len(),
                 "no replica has an intact copy of these records; `chronik cluster accept-loss` gives them up"
             );
         }
@@ -282,11 +284,7 @@ impl Repair<'_> {
                 {
                     self.replace(segments, at, true).await?
                 }
-                Err(error @ RepairError::Local(_)) => {
-                    self.check_ends(segment).await?;
-                    return Err(error);
-                }
-                repaired => repaired?,
+                repaired => self.explain(segment, repaired).await?,
             };
             if is_repaired {
                 return Ok(true);
@@ -324,7 +322,7 @@ impl Repair<'_> {
         // A copy of the hole's size is as compacted as this log. Each retry would download the same.
         let may_patch = has_all_tombstones || !self.partition.log().is_unrepairable();
         for (at, segment) in segments.iter().enumerate().filter(|it| is_damaged(it.1)) {
-            if may_patch && self.patch(segment).await? {
+            if may_patch && self.explain(segment, self.patch(segment).await).await? {
                 return Ok(true);
             }
             let is_later = |it: &&SegmentHoles| it.offsets.start < compacted_end;
@@ -333,7 +331,8 @@ impl Repair<'_> {
             if has_all_tombstones && needed.iter().all(|it| self.is_complete(it)) {
                 let offsets = segment.offsets.start..needed[needed.len() - 1].offsets.end;
                 self.sources[0].log.purged_end = self.last_gap_end(offsets).await?;
-                return self.replace(segments, at, false).await;
+                let replaced = self.replace(segments, at, false).await;
+                return self.explain(segment, replaced).await;
             }
         }
         if has_all_tombstones {

@@ -15,8 +15,8 @@ fn tombstone(key: i64) -> Bytes {
 }
 
 /// The only replica and the store have three batches of each of these epochs. The replica's first segment
-/// and its checkpoint are then replaced by copies with six records.
-async fn with_lost_epochs(own: &[i32], uploaded: &[i32]) -> (Cluster, Cluster) {
+/// and its checkpoint are then replaced by copies with six records, and the second segment is cut to a length.
+async fn with_lost_epochs(own: &[i32], uploaded: &[i32], length: u64) -> (Cluster, Cluster) {
     let mut cluster = Cluster::start(1, plain()).await;
     let store = Cluster::start(1, plain()).await;
     append_epochs(&cluster, 0, &own[..2]);
@@ -32,6 +32,7 @@ async fn with_lost_epochs(own: &[i32], uploaded: &[i32]) -> (Cluster, Cluster) {
             cluster.damage(0, &path, &older);
         }
     }
+    cluster.damage(0, &segment(10), &Damage::CutTo(length));
     cluster.restart(0);
     let hole = Offset::new(6)..Offset::new(10);
     assert_eq!(cluster.log(0).damage().ranges, [hole]);
@@ -45,7 +46,7 @@ async fn with_lost_epochs(own: &[i32], uploaded: &[i32]) -> (Cluster, Cluster) {
 #[tokio::test(start_paused = true)]
 async fn rule_22_the_store_fills_a_hole_in_which_an_epoch_began() {
     for epochs in [[1, 1, 2, 2], [1, 1, 2, 3], [1, 1, 3, 3]] {
-        let (cluster, store) = with_lost_epochs(&epochs, &epochs).await;
+        let (cluster, store) = with_lost_epochs(&epochs, &epochs, u64::MAX).await;
         cluster.until("repair", Cluster::is_intact).await;
         assert_eq!(cluster.consume(0, 0).0, store.consume(0, 0).0);
         let epoch = cluster.log(0).epoch_at(Offset::new(6));
@@ -57,13 +58,63 @@ async fn rule_22_the_store_fills_a_hole_in_which_an_epoch_began() {
 async fn rule_22_a_store_of_another_history_repairs_nothing_and_the_other_records_are_served() {
     // It has other records before the hole, or newer ones in it than those that follow it.
     for uploaded in [[1, 2, 2, 2], [1, 1, 3, 3]] {
-        let (cluster, _store) = with_lost_epochs(&[1, 1, 2, 2, 3], &uploaded).await;
+        let (cluster, _store) = with_lost_epochs(&[1, 1, 2, 2, 3], &uploaded, u64::MAX).await;
         cluster.until("leader", |it| it.serving().is_some()).await;
         assert!(cluster.log(0).is_unrepairable());
         assert_eq!(offsets(&cluster, 0, 10).0, [10, 11, 12, 13, 14]);
         let is_reported = |it: &Cluster| it.registration().is_unrepairable(NodeId::new(0));
         cluster.until("report", is_reported).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_22_the_store_fills_such_a_hole_at_the_end_of_the_log_too() {
+    let (cluster, store) = with_lost_epochs(&[1, 1, 2, 2], &[1, 1, 2, 2], 0).await;
+    cluster.until("repair", |it| !it.log(0).is_damaged()).await;
+    assert_eq!(cluster.consume(0, 0).0, store.consume(0, 0).0[..10]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_22_records_whose_epoch_is_known_are_not_replaced_by_those_of_another() {
+    let cluster = Cluster::start(1, plain()).await;
+    let store = Cluster::start(1, plain()).await;
+    append_epochs(&cluster, 0, &[1, 1, 1, 3]);
+    append_epochs(&store, 0, &[1, 1, 2, 2]);
+    cluster.upload(store.log(0));
+    cluster.damage(0, &segment(0), &Damage::Zero(600..900));
+    cluster.scrub(0);
+    let is_lost = |it: &Cluster| it.log(0).is_unrepairable();
+    cluster.until("verdict", is_lost).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_22_the_store_fills_a_hole_with_a_log_start_that_it_does_not_know_yet() {
+    let cluster = with_30_records(1).await;
+    let store = with_30_records(1).await;
+    cluster.upload(store.log(0));
+    let deleted = cluster.log(0).delete_records(Offset::new(5));
+    deleted.expect("it is below the high watermark");
+    cluster.damage(0, &segment(0), &Damage::Zero(300..800));
+    cluster.scrub(0);
+    assert!(cluster.log(0).is_damaged());
+    cluster.until("repair", Cluster::is_intact).await;
+    assert_eq!(cluster.consume(0, 5).0, store.consume(0, 5).0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_22_a_compacted_log_reports_a_hole_whose_upload_has_a_batch_across_its_start() {
+    let cluster = Cluster::start(1, compacted()).await;
+    let store = Cluster::start(1, plain()).await;
+    let batches: Vec<_> = (0..8).map(|it| keyed(it, it)).collect();
+    let pair = BatchBuilder::new(Compression::None).record(1000, Some(b"03"), None);
+    let pair = pair.record(1000, Some(b"04"), None).build();
+    cluster.append(&batches);
+    store.append(&[&batches[..3], &[pair], &batches[5..]].concat());
+    cluster.upload(store.log(0));
+    flip(&cluster, 0, 4, 80, 0);
+    cluster.scrub(0);
+    let is_lost = |it: &Cluster| it.log(0).is_unrepairable();
+    cluster.until("verdict", is_lost).await;
 }
 
 /// A replica that has purged the tombstone of key 0, and a store that has its first `uploaded` batches.
