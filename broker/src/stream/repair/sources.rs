@@ -34,6 +34,8 @@ pub(super) struct Source {
     intact: Vec<Range<Offset>>,
     /// Whether its batches are right even if they lack the epochs in `log`.
     pub(super) has_own_epochs: bool,
+    /// Whether this log has records of a later leader where that one ends, so that their histories differ.
+    pub(super) is_superseded: bool,
 }
 
 /// Holes that no intact batch of their epoch follows. Recovery counts a hole to the epoch before it if
@@ -112,6 +114,7 @@ impl Source {
                 place: Place::Node(node, summary.broker_epoch),
                 intact: intact_ranges(&log, end),
                 has_own_epochs: false,
+                is_superseded: false,
                 log,
             }
         };
@@ -138,6 +141,7 @@ impl Source {
             },
             intact: vec![uploaded],
             has_own_epochs: is_compacted && own_epoch.is_some() && own_epoch == remote.last_epoch,
+            is_superseded: own_epoch > remote.uploader_epoch(),
         })
     }
 

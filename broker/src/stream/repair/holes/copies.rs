@@ -28,7 +28,11 @@ impl Mismatch {
     /// With another leader or ISR, this log may be the one that has to give way. The acceptance of a loss
     /// changes the partition epoch too, so each source is read again before records are given up.
     pub(super) fn holds(&self, partition_epoch: PartitionEpoch) -> bool {
-        self.partition_epoch == partition_epoch && self.found_at.elapsed() < MISMATCH_LIFETIME
+        self.partition_epoch == partition_epoch
+    }
+
+    pub(super) fn has_expired(&self) -> bool {
+        self.found_at.elapsed() >= MISMATCH_LIFETIME
     }
 
     pub(super) fn is_of_store(&self) -> bool {
@@ -80,7 +84,10 @@ impl Repair<'_> {
         offsets: &Range<Offset>,
     ) -> Result<bool, RepairError> {
         let own = &self.own.epochs;
-        let Some(guessed_from) = self.partition.log().unreplayed_from() else {
+        // After the replay nothing shows the guess, so any hole counts that would otherwise be given up.
+        let accepted_from = self.accepted.first().map(|_| Offset::FIRST);
+        let guessed_from = accepted_from.or(self.partition.log().unreplayed_from());
+        let Some(guessed_from) = guessed_from.filter(|_| !store.is_superseded) else {
             return Ok(false);
         };
         let mut others: Vec<_> = piece.epochs().collect();

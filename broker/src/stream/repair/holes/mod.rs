@@ -112,6 +112,9 @@ impl Repairs {
                     if let Err(RepairError::Mismatch(_, mismatch)) = repaired {
                         mismatches.push(mismatch);
                         delay = MIN_RETRY_DELAY;
+                    } else {
+                        // Not before an attempt has used them, however long a round takes.
+                        mismatches.retain(|it| !it.has_expired());
                     }
                     let retry = Retry {
                         at: Instant::now() + delay,

@@ -75,6 +75,16 @@ async fn rule_22_the_store_fills_such_a_hole_at_the_end_of_the_log_too() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn rule_22_an_accepted_loss_spares_the_part_of_such_a_hole_that_the_store_has() {
+    let (cluster, store) = with_lost_epochs(&[1, 1, 2, 2], &[1, 1, 2], u64::MAX).await;
+    let is_reported = |it: &Cluster| it.registration().is_unrepairable(NodeId::new(0));
+    cluster.until("report", is_reported).await;
+    cluster.command(Command::AcceptLoss(cluster.id, None));
+    cluster.until("repair", Cluster::is_intact).await;
+    assert_eq!(cluster.consume(0, 0).0[..9], store.consume(0, 0).0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn rule_22_records_whose_epoch_is_known_are_not_replaced_by_those_of_another() {
     let cluster = Cluster::start(1, plain()).await;
     let store = Cluster::start(1, plain()).await;
@@ -85,6 +95,11 @@ async fn rule_22_records_whose_epoch_is_known_are_not_replaced_by_those_of_anoth
     cluster.scrub(0);
     let is_lost = |it: &Cluster| it.log(0).is_unrepairable();
     cluster.until("verdict", is_lost).await;
+    let is_reported = |it: &Cluster| it.registration().is_unrepairable(NodeId::new(0));
+    cluster.until("report", is_reported).await;
+    cluster.command(Command::AcceptLoss(cluster.id, None));
+    cluster.until("repair", Cluster::is_intact).await;
+    assert_eq!(offsets(&cluster, 0, 5).0, [5, 9, 10, 11]);
 }
 
 #[tokio::test(start_paused = true)]
