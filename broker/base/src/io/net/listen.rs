@@ -2,10 +2,15 @@
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
 
 use rustix::io::Errno;
 use rustix::net::sockopt;
 use tokio::net::{TcpListener, TcpSocket};
+
+/// An idle connection is probed this often. The system's default is two hours, but a NAT or a load balancer
+/// may forget a connection after four minutes.
+const KEEPALIVE_IDLE: Duration = Duration::from_mins(1);
 
 /// The options of a listening socket. Accepted connections inherit all but the backlog.
 #[derive(Debug, Clone, Copy)]
@@ -85,7 +90,10 @@ fn bind(addr: SocketAddr, options: &ListenOptions) -> io::Result<TcpSocket> {
         // The system's default may be IPv6 only.
         sockopt::set_ipv6_v6only(&socket, false)?;
     }
-    socket.set_keepalive(options.keepalive)?;
+    if options.keepalive {
+        socket.set_keepalive(true)?;
+        sockopt::set_tcp_keepidle(&socket, KEEPALIVE_IDLE)?;
+    }
     // The size of the receive buffer decides about the TCP window scale, which is fixed when a
     // connection is established. Therefore it must be set before.
     if let Some(bytes) = options.receive_buffer_bytes {
@@ -185,6 +193,8 @@ mod tests {
         let received = sockopt::socket_recv_buffer_size(&accepted).expect("the socket is open");
         let sent = sockopt::socket_send_buffer_size(&accepted).expect("the socket is open");
         if cfg!(target_os = "linux") {
+            let idle = sockopt::tcp_keepidle(&accepted).expect("the socket is open");
+            assert_eq!(idle, Duration::from_mins(1));
             // Linux doubles the sizes, for its own bookkeeping.
             assert_eq!((received, sent), (60_000, 40_000));
         } else {
