@@ -19,6 +19,7 @@
 //!   record is lost, duplicated or reordered;
 //! - [`raw_connection`]: Kafka requests that no client would send;
 //! - [`network`], [`small_disk`], [`link_proxy`]: network partitions, full disks, recorded links;
+//! - [`name_server`]: DNS that is slow;
 //! - [`object_store`]: a directory or an S3 server for backups and tiered topics;
 //! - [`release`]: the binaries of earlier releases;
 //! - [`secured`]: nodes with TLS, SCRAM and ACLs;
@@ -38,6 +39,7 @@ pub mod java;
 pub mod link_proxy;
 pub mod memory_cgroup;
 pub mod metrics_reference;
+pub mod name_server;
 pub mod network;
 pub mod node;
 pub mod object_store;

@@ -83,6 +83,11 @@ impl Network {
         self.address_of(Endpoint::Host(host))
     }
 
+    /// The IP address at which the hosts reach the test machine.
+    pub fn test_machine_address(&self) -> String {
+        self.address_of(Endpoint::TestMachine)
+    }
+
     fn address_of(&self, end: Endpoint) -> String {
         match end {
             Endpoint::Host(host) => format!("198.19.{}.{}", self.number, host + 1),
@@ -97,6 +102,14 @@ impl Network {
 
     pub fn reconnect(&self, one: usize, other: usize) {
         self.set_connected(Endpoint::Host(one), Endpoint::Host(other), true);
+    }
+
+    /// Lets a host drop its packets to a port of another one, as a firewall would, or ends that.
+    pub fn set_port_blocked(&self, from: usize, (to, port): (usize, &str), is_blocked: bool) {
+        let (namespace, address) = (self.namespace(from), self.address(to));
+        let verb = if is_blocked { "add" } else { "delete" };
+        let rule = ["to", &address, "ipproto", "tcp", "dport", port, "blackhole"];
+        ip(&[&["-n", &namespace, "rule", verb][..], &rule].concat());
     }
 
     /// Disconnects a host from all other hosts, but not from clients.

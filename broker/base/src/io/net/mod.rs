@@ -2,6 +2,7 @@
 //! runs them unchanged.
 
 pub mod listen;
+mod names;
 pub mod plain;
 pub mod real;
 pub mod tls;

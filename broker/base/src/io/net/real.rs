@@ -2,12 +2,14 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use rustix::net::sockopt;
 use tokio::net::{TcpListener, TcpStream, lookup_host};
 
 use super::listen::{ListenOptions, listen};
+use super::names::Resolver;
 use super::{Connection, Listener, Network, NetworkFuture};
 
 /// An idle connection is probed after this time. That detects a peer whose machine has vanished,
@@ -17,6 +19,8 @@ const KEEPALIVE_IDLE: Duration = Duration::from_secs(10);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Number of unanswered probes after which a connection is closed.
 const KEEPALIVE_PROBES: u32 = 3;
+
+static RESOLVER: LazyLock<Arc<Resolver>> = LazyLock::new(Resolver::of_system);
 
 /// The TCP network of this machine.
 #[derive(Debug, Clone, Copy, Default)]
@@ -33,7 +37,7 @@ impl Network for RealNetwork {
 
     fn dial<'a>(&'a self, address: &'a str) -> NetworkFuture<'a, Connection> {
         Box::pin(async move {
-            let stream = TcpStream::connect(address).await?;
+            let stream = TcpStream::connect(&RESOLVER.resolve(address).await?[..]).await?;
             let peer = stream.peer_addr()?;
             connection(stream, peer)
         })
@@ -41,8 +45,8 @@ impl Network for RealNetwork {
 
     fn resolve<'a>(&'a self, address: &'a str) -> NetworkFuture<'a, Vec<String>> {
         Box::pin(async move {
-            let found = lookup_host(address).await?;
-            Ok(found.map(|address| address.to_string()).collect())
+            let found = RESOLVER.resolve(address).await?;
+            Ok(found.iter().map(SocketAddr::to_string).collect())
         })
     }
 }
