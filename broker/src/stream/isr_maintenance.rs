@@ -9,7 +9,7 @@ use chronik_base::io::clock::Clock;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
-use super::{Partition, ReplicaManager};
+use super::{IsrCounters, Partition, ReplicaManager};
 use crate::metadata::{AlterPartition, Command, MetadataPlane, Outcome, ProposeError};
 
 /// Open proposals at a time. The others follow as these end.
@@ -109,6 +109,10 @@ async fn complete_proposal(
 }
 
 impl ReplicaManager {
+    pub fn isr_counters(&self) -> &IsrCounters {
+        &self.signals.isr_counters
+    }
+
     /// The change of the partition's ISR that its leader wants now, if any. From here on the change
     /// is an open proposal.
     pub(super) fn propose_isr(

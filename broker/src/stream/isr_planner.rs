@@ -11,6 +11,7 @@ use std::time::Duration;
 use chronik_base::ids::{BrokerEpoch, NodeId, Offset, PartitionEpoch};
 use smallvec::SmallVec;
 
+use super::ShrinkReason;
 use super::isr::Isr;
 
 /// The members of an ISR that a leader proposes, each with the broker epoch in which it qualified.
@@ -28,7 +29,30 @@ struct Follower {
     /// Set when the follower's disk was full, to what the leader had flushed then. The follower
     /// does not qualify for the ISR before it has reached this offset.
     full_until: Option<Offset>,
+    /// The end of its last acknowledgement, in any session.
+    acked_end: Option<Offset>,
+    progress: Progress,
+    /// Why the open proposal removes it.
+    leaves_for: Option<ShrinkReason>,
 }
+
+/// Whether records reach a follower. An acknowledgement alone does not show that: a new session repeats the
+/// last one, also over a link that drops all large packets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    /// Nothing speaks against it, or the follower has since acknowledged further records, or all.
+    Assumed,
+    /// It has lagged.
+    Stopped,
+    /// Its link has failed. The next `tick` sets the time.
+    LinkFailed(Option<Duration>),
+}
+
+/// How long a member may take to make progress after its link has failed. A link fails after as much silence,
+/// and by now the controller has fenced a node that is dead.
+const LINK_GRACE: Duration = Duration::from_millis(1500);
+/// A failed link never leaves fewer members than this, even if the minimum is 1.
+const MIN_COPIES: usize = 2;
 
 /// The number of samples that are kept of one lag time. A follower that is behind may leave the ISR
 /// too early by the time between two samples.
@@ -94,6 +118,9 @@ impl IsrPlanner {
                     epoch: None,
                     caught_up_at: None,
                     full_until: None,
+                    acked_end: None,
+                    progress: Progress::Assumed,
+                    leaves_for: None,
                 };
                 known
                     .iter()
@@ -111,19 +138,34 @@ impl IsrPlanner {
     }
 
     /// A follower acknowledged everything below `end`. Returns whether its broker epoch changed:
-    /// then its acknowledgements before do not count any more.
+    /// then its acknowledgements before do not count any more. `flushed_end` is the leader's.
     pub(super) fn on_follower_ack(
         &mut self,
         node: NodeId,
         epoch: BrokerEpoch,
         end: Offset,
+        flushed_end: Offset,
     ) -> bool {
         let Some(follower) = self.follower_mut(node) else {
             return false;
         };
         follower.full_until = follower.full_until.filter(|until| end < *until);
+        let has_advanced = (follower.acked_end.replace(end)).is_some_and(|before| before < end);
+        if has_advanced || end >= flushed_end {
+            follower.progress = Progress::Assumed;
+        }
         let before = follower.epoch.replace(epoch);
         before.is_some_and(|before| before != epoch)
+    }
+
+    /// The link to a follower in this broker epoch has ended, or can't be established.
+    pub(super) fn on_link_failure(&mut self, node: NodeId, epoch: BrokerEpoch) {
+        if let Some(follower) = self.follower_mut(node)
+            && follower.epoch <= Some(epoch)
+            && !matches!(follower.progress, Progress::LinkFailed(_))
+        {
+            follower.progress = Progress::LinkFailed(None);
+        }
     }
 
     /// A follower's disk is full, so the follower leaves the ISR at once (rule 16). `flushed_end`
@@ -176,10 +218,15 @@ impl IsrPlanner {
             // leader finds them in the ISR.
             let known = follower.caught_up_at.filter(|_| is_member).unwrap_or(now);
             follower.caught_up_at = Some(reached.map_or(known, |sample| known.max(sample.at)));
+            follower.progress = match follower.progress {
+                Progress::Assumed if lags(follower, now, inputs) => Progress::Stopped,
+                Progress::LinkFailed(None) => Progress::LinkFailed(Some(now)),
+                unchanged => unchanged,
+            };
         }
     }
 
-    /// Whether a follower's offsets allow it to join the ISR (rule 7).
+    /// Whether a follower's offsets and its progress allow it to join the ISR (rule 7).
     pub(super) fn may_join(&self, node: NodeId, inputs: IsrInputs<'_>) -> bool {
         let has_caught_up = inputs
             .isr
@@ -189,7 +236,7 @@ impl IsrPlanner {
             && !inputs.isr.is_member(node)
             && self
                 .follower(node)
-                .is_some_and(|follower| follower.full_until.is_none())
+                .is_some_and(|it| it.full_until.is_none() && it.progress == Progress::Assumed)
     }
 
     /// The ISR to propose; `None` if it is the current one, or if a proposal is open. `alive`
@@ -232,11 +279,50 @@ impl IsrPlanner {
                 members.push((node, epoch));
             }
         }
+        self.remove_unreachable(&mut members, now, isr.minimum());
         let has_leader = members.iter().any(|(node, _)| *node == self.leader);
         if has_leader && self.leader_is_full && self.others_have_everything(&members, inputs) {
             members.retain(|(node, _)| *node != self.leader);
         }
         has_leader.then_some(members)
+    }
+
+    /// Removes the members whose links have failed, if enough others make progress. If too few do, the
+    /// fault may well be the leader's.
+    fn remove_unreachable(&self, members: &mut ProposedIsr, now: Duration, minimum: usize) {
+        let is_working =
+            |node| (self.follower(node)).is_none_or(|it| it.progress == Progress::Assumed);
+        let working = members.iter().filter(|(node, _)| is_working(*node));
+        if working.count() >= minimum.max(MIN_COPIES) {
+            members.retain(|(node, _)| {
+                self.follower(*node)
+                    .is_none_or(|it| !is_unreachable(it, now))
+            });
+        }
+    }
+
+    /// Notes why the followers leave that a new proposal lacks.
+    pub(super) fn explain_proposal(
+        &mut self,
+        members: &[NodeId],
+        now: Duration,
+        inputs: IsrInputs<'_>,
+    ) {
+        for follower in &mut self.followers {
+            let reasons = [
+                (follower.full_until.is_some(), ShrinkReason::DiskFull),
+                (is_unreachable(follower, now), ShrinkReason::Link),
+                (lags(follower, now, inputs), ShrinkReason::Lag),
+            ];
+            let reason = reasons.into_iter().find(|it| it.0).map(|it| it.1);
+            follower.leaves_for = reason.filter(|_| !members.contains(&follower.node));
+        }
+    }
+
+    /// Why a member is missing in the registration that is about to be committed.
+    pub(super) fn shrink_reason(&self, node: NodeId) -> ShrinkReason {
+        let follower = self.follower(node).filter(|_| self.proposed.is_some());
+        (follower.and_then(|it| it.leaves_for)).unwrap_or(ShrinkReason::Metadata)
     }
 
     /// Whether there are other members than the leader, and each of them has all of its records.
@@ -290,6 +376,10 @@ fn lags(follower: &Follower, now: Duration, inputs: IsrInputs<'_>) -> bool {
     follower
         .caught_up_at
         .is_some_and(|at| now.saturating_sub(at) > inputs.lag_max)
+}
+
+fn is_unreachable(follower: &Follower, now: Duration) -> bool {
+    matches!(follower.progress, Progress::LinkFailed(Some(at)) if now.saturating_sub(at) >= LINK_GRACE)
 }
 
 #[cfg(test)]
@@ -369,9 +459,25 @@ mod tests {
         }
 
         fn ack(&mut self, id: i32, end: i64) {
-            self.planner
-                .on_follower_ack(node(id), alive(node(id)).expect("alive"), at(end));
+            self.planner.on_follower_ack(
+                node(id),
+                alive(node(id)).expect("alive"),
+                at(end),
+                at(self.log_end),
+            );
             self.isr.flushed(node(id), at(end));
+        }
+
+        fn fail_link(&mut self, id: i32) {
+            let epoch = alive(node(id)).expect("alive");
+            self.planner.on_link_failure(node(id), epoch);
+        }
+
+        fn commit(&mut self, members: &[i32]) {
+            let replicas = [node(0), node(1), node(2)];
+            let members: Vec<_> = members.iter().map(|&id| node(id)).collect();
+            self.isr.commit(&replicas, &members);
+            self.planner.commit(&replicas);
         }
 
         fn next_proposal(&self, now: u64) -> Option<Vec<i32>> {
@@ -405,7 +511,7 @@ mod tests {
         let mut leader = TestLeader::new(&[0]);
         leader
             .planner
-            .on_follower_ack(node(1), BrokerEpoch::new(7), at(0));
+            .on_follower_ack(node(1), BrokerEpoch::new(7), at(0), at(0));
         leader.isr.flushed(node(1), at(0));
         assert_eq!(
             leader.next_proposal(0),
@@ -415,7 +521,7 @@ mod tests {
         assert!(
             leader
                 .planner
-                .on_follower_ack(node(1), alive(node(1)).expect("alive"), at(0)),
+                .on_follower_ack(node(1), alive(node(1)).expect("alive"), at(0), at(0)),
             "its acknowledgements from before are forgotten"
         );
         assert_eq!(leader.next_proposal(0), Some(vec![0, 1]));
@@ -492,6 +598,69 @@ mod tests {
         assert_eq!(leader.next_proposal(1030), None);
         leader.tick(1031);
         assert_eq!(leader.next_proposal(1031), Some(vec![0]));
+    }
+
+    #[test]
+    fn rule_7_a_follower_that_has_lagged_joins_only_with_further_records() {
+        let mut leader = TestLeader::new(&[0, 1, 2]);
+        (leader.log_end, leader.high_watermark) = (10, 5);
+        leader.ack(1, 5);
+        leader.ack(2, 5);
+        leader.tick(0);
+        leader.tick(31);
+        assert_eq!(leader.next_proposal(31), Some(vec![0]));
+        leader.commit(&[0]);
+        // The high watermark stands still below the minimum, and each new session acknowledges it.
+        leader.ack(1, 5);
+        leader.tick(32);
+        assert_eq!(leader.next_proposal(32), None);
+        leader.ack(1, 6);
+        assert_eq!(leader.next_proposal(32), Some(vec![0, 1]));
+    }
+
+    #[test]
+    fn rule_7_a_follower_whose_link_fails_leaves_and_returns_with_the_link() {
+        // With the same end it has all records; otherwise its new sessions bring none.
+        for (log_end, is_back) in [(5, true), (10, false)] {
+            let mut leader = TestLeader::new(&[0, 1, 2]);
+            (leader.log_end, leader.high_watermark) = (log_end, 5);
+            leader.ack(1, 5);
+            leader.ack(2, log_end);
+            for now in 0..=2 {
+                leader.fail_link(1);
+                leader.tick(now);
+                assert_eq!(leader.next_proposal(now), (now == 2).then(|| vec![0, 2]));
+            }
+            leader.commit(&[0, 2]);
+            assert_eq!(leader.next_proposal(2), None);
+            leader.ack(1, 5);
+            assert_eq!(leader.next_proposal(2), is_back.then(|| vec![0, 1, 2]));
+        }
+    }
+
+    #[test]
+    fn rule_7_a_failed_link_leaves_the_minimum_and_two_copies_that_work() {
+        for (members, minimum, failed) in [
+            (&[0, 1, 2][..], 3, &[1][..]),
+            (&[0, 1], 1, &[1]),
+            (&[0, 1, 2], 1, &[1, 2]),
+        ] {
+            let mut leader = TestLeader::new(members);
+            leader.isr.set_minimum(minimum);
+            for (now, id) in (0..).step_by(5).zip(failed) {
+                leader.fail_link(*id);
+                leader.tick(now);
+            }
+            assert_eq!(leader.next_proposal(5), None, "{members:?} {failed:?}");
+        }
+    }
+
+    #[test]
+    fn rule_7_the_link_to_an_earlier_registration_does_not_count() {
+        let mut leader = TestLeader::new(&[0]);
+        leader.ack(1, 0);
+        leader.planner.on_link_failure(node(1), BrokerEpoch::new(7));
+        assert_eq!(leader.next_proposal(0), Some(vec![0, 1]));
     }
 
     #[test]

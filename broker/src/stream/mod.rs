@@ -16,6 +16,7 @@ mod append_subscribers;
 mod error;
 mod follower_session;
 mod isr;
+mod isr_changes;
 mod isr_maintenance;
 mod isr_planner;
 pub mod links;
@@ -36,6 +37,7 @@ use std::sync::Arc;
 
 use chronik_base::ids::{LeaderEpoch, PartitionIndex};
 pub use error::PartitionError;
+pub use isr_changes::{IsrCounters, ShrinkReason};
 pub use isr_maintenance::maintain_isrs;
 pub use load_meter::{LoadMeter, LoadReport, LoadSource, ReplicaLoad};
 pub use partition::{

@@ -314,4 +314,8 @@ pub trait LeaderReplicas: Send + Sync + 'static {
     /// A follower's session ended, either with its connection or with a reason. A follower whose
     /// disk is full leaves the ISR at once (rule 16).
     fn on_session_end(&self, led: LedPartition, follower: NodeId, reason: Option<&RejectReason>);
+
+    /// The link that carries a partition has ended, or can't be established. The follower leaves the ISR
+    /// unless it soon makes progress (rule 7).
+    fn on_link_failure(&self, led: LedPartition, follower: NodeId, follower_epoch: BrokerEpoch);
 }

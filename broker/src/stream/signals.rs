@@ -9,6 +9,7 @@ use chronik_base::ids::TopicPartition;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
+use super::IsrCounters;
 use crate::metadata::{Capability, ClusterVersion};
 
 /// The cluster version of the image that this node applies, for code that has no image.
@@ -34,6 +35,7 @@ pub(super) struct ReplicaSignals {
     led_partitions_version: watch::Sender<u64>,
     isr_checks: Mutex<BTreeSet<TopicPartition>>,
     isr_check_requested: Notify,
+    pub(super) isr_counters: IsrCounters,
     /// This and the next go in the other direction: from the node to all partitions.
     pub(super) version: AppliedVersion,
     has_repairs: AtomicBool,
@@ -45,6 +47,7 @@ impl Default for ReplicaSignals {
             led_partitions_version: watch::Sender::new(0),
             isr_checks: Mutex::default(),
             isr_check_requested: Notify::new(),
+            isr_counters: IsrCounters::default(),
             version: AppliedVersion::default(),
             has_repairs: AtomicBool::default(),
         }

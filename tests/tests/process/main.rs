@@ -39,6 +39,7 @@ mod mixed;
 mod moved_directories;
 mod object_storage;
 mod offsets_topic;
+mod partial_outages;
 mod partitions;
 mod portable_io;
 mod rebalance;

@@ -14,11 +14,12 @@ const MAX_FAILOVER_TIME: Duration = Duration::from_secs(3);
 /// failover takes longer.
 const MAX_DELIVERY_TIME: Duration = Duration::from_millis(300);
 
-fn start_cluster(network: &Network) -> Cluster {
+pub(crate) fn start_cluster(network: &Network, settings: &[(&str, &str)]) -> Cluster {
     let mut cluster = Cluster::build(3, |id, node| {
         node.host(&network.address(id))
             .command_prefix(&["ip", "netns", "exec", &network.namespace(id)])
             .set("insecure_links", "true")
+            .set_all(settings)
     });
     cluster.start_all();
     cluster
@@ -30,7 +31,7 @@ fn disconnected_time() -> Duration {
 }
 
 /// Waits until each node sees all replicas in sync.
-fn wait_until_recovered(cluster: &Cluster) {
+pub(crate) fn wait_until_recovered(cluster: &Cluster) {
     block_in_place(|| {
         for id in 0..3 {
             cluster.wait_until_in_sync(id, TOPIC);
@@ -43,7 +44,7 @@ async fn any_two_nodes_can_be_disconnected_from_each_other() {
     let Some(network) = Network::new(3) else {
         return;
     };
-    let mut cluster = start_cluster(&network);
+    let mut cluster = start_cluster(&network, &[]);
     let load = WriteLoad::start(&cluster).await;
     for (one, other) in [(0, 1), (0, 2), (1, 2)] {
         load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
@@ -62,7 +63,7 @@ async fn any_node_can_be_disconnected_from_the_others_while_clients_still_reach_
     let Some(network) = Network::new(3) else {
         return;
     };
-    let mut cluster = start_cluster(&network);
+    let mut cluster = start_cluster(&network, &[]);
     let load = WriteLoad::start(&cluster).await;
     for id in 0..3 {
         load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
@@ -82,7 +83,7 @@ async fn a_partition_leader_that_is_isolated_is_replaced_within_seconds() {
     let Some(network) = Network::new(3) else {
         return;
     };
-    let mut cluster = start_cluster(&network);
+    let mut cluster = start_cluster(&network, &[]);
     let load = WriteLoad::start(&cluster).await;
     let mut rng = SeededRng::new(env_number("CHRONIK_SEED", 1));
     let mut failover_times = Vec::new();

@@ -292,7 +292,7 @@ impl Partition {
             let end = offsets.flushed_end.min(most);
             if leader
                 .isr_planner
-                .on_follower_ack(follower, follower_epoch, end)
+                .on_follower_ack(follower, follower_epoch, end, log.flushed_end)
             {
                 leader.isr.reset(follower);
             }
@@ -345,6 +345,18 @@ impl Partition {
                 .isr_planner
                 .on_follower_disk_full(follower, flushed_end);
             self.signals.request_isr_check(self.id);
+        }
+    }
+
+    /// See [`crate::stream::replication::LeaderReplicas::on_link_failure`].
+    pub(in crate::stream) fn on_link_failure(
+        &self,
+        epoch: LeaderEpoch,
+        follower: NodeId,
+        follower_epoch: BrokerEpoch,
+    ) {
+        if let Ok(leader) = self.state.lock().leader_for(epoch, follower) {
+            leader.isr_planner.on_link_failure(follower, follower_epoch);
         }
     }
 
@@ -446,6 +458,7 @@ impl Partition {
             planner.next_proposal(now, inputs, alive)?
         };
         let members: Vec<NodeId> = isr.iter().map(|(node, _)| *node).collect();
+        planner.explain_proposal(&members, now, inputs);
         let leader = state.leader_mut()?;
         leader.isr_planner.open_proposal(leader.partition_epoch);
         leader.isr.propose(&members);

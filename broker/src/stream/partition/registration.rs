@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use chronik_base::ids::LeaderEpoch;
+use chronik_base::ids::{LeaderEpoch, NodeId};
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 
 use super::Partition;
 use super::high_watermark::DueWaiters;
@@ -11,10 +12,14 @@ use super::role::{Doubts, NextRole, choose_role};
 use super::state::{FollowerRole, LeaderRole, ReplicaState, Role, StreamingSession};
 use crate::log::LogConfig;
 use crate::metadata::{PartitionRegistration, RemoteLog};
+use crate::stream::ShrinkReason;
 use crate::stream::append_subscribers::AppendSubscribers;
 use crate::stream::isr::Isr;
 use crate::stream::isr_planner::IsrPlanner;
 use crate::stream::replication::LedPartition;
+
+static JOINS: RateLimitedLog = RateLimitedLog::new("followers that have joined an ISR");
+static DEPARTURES: RateLimitedLog = RateLimitedLog::new("followers that have left an ISR");
 
 impl Partition {
     /// Applies changed settings of the topic. `minimum_isr` is the smallest ISR that may commit
@@ -128,6 +133,7 @@ impl Partition {
             // No other node has led in between, so the log is still the same, and the waiters stay.
             // Such an epoch follows a reassignment, or a sealed epoch.
             Role::Leader(leader) if continues => {
+                self.record_isr_changes(&leader, &registration.isr);
                 if leader.is_sealed() {
                     // The disk still counts as full, and followers that lag get no more time.
                     isr_planner = leader.isr_planner;
@@ -189,12 +195,39 @@ impl Partition {
         }
         leader.partition_epoch = registration.partition_epoch;
         leader.elr.clone_from(&registration.elr);
+        self.record_isr_changes(leader, &registration.isr);
         leader.isr.commit(&registration.replicas, &registration.isr);
         leader.isr_planner.commit(&registration.replicas);
         self.check_isr_if_sealed(leader);
         match &leader.subscribers {
             Some(subscribers) => subscribers.retain_replicas(&registration.replicas),
             None => leader.subscribers = self.stream_appends(registration),
+        }
+    }
+
+    /// Logs and counts the followers that join or leave with a new ISR.
+    fn record_isr_changes(&self, leader: &LeaderRole, isr: &[NodeId]) {
+        let (topic, partition, counters) = (&self.topic, self.index(), &self.signals.isr_counters);
+        for follower in leader.isr.replicas() {
+            match (leader.isr.is_member(follower), isr.contains(&follower)) {
+                (false, true) => {
+                    counters.count_expand();
+                    if let Some(line) = JOINS.line() {
+                        tracing::info!(%topic, %partition, %follower, in_sync = isr.len(), left_out = line.left_out(), "a follower has joined the ISR");
+                    }
+                }
+                (true, false) => {
+                    let reason = leader.isr_planner.shrink_reason(follower);
+                    counters.count_shrink(reason);
+                    // The controller or the follower logs the cause, once for all partitions.
+                    if reason != ShrinkReason::Metadata
+                        && let Some(line) = DEPARTURES.line()
+                    {
+                        tracing::warn!(%topic, %partition, %follower, reason = reason.name(), in_sync = isr.len(), left_out = line.left_out(), "a follower has left the ISR");
+                    }
+                }
+                _ => {}
+            }
         }
     }
 

@@ -175,4 +175,10 @@ impl LeaderReplicas for ReplicaManager {
             partition.on_session_end(led.epoch, follower, reason);
         }
     }
+
+    fn on_link_failure(&self, led: LedPartition, follower: NodeId, follower_epoch: BrokerEpoch) {
+        if let Ok(partition) = self.leader(led) {
+            partition.on_link_failure(led.epoch, follower, follower_epoch);
+        }
+    }
 }

@@ -6,13 +6,13 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chronik_core::metadata::Image;
-use chronik_core::stream::{Partition, TopicSettings as _};
+use chronik_core::stream::{IsrCounters, Partition, ShrinkReason, TopicSettings as _};
 use chronik_kafka::Broker;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 
 use super::damage::encode_damage;
-use super::encode::encode_gauge;
+use super::encode::{encode_by_reason, encode_counter, encode_gauge};
 use super::rebalance::encode_rebalance;
 
 /// Collects values from the metadata image and from this node's replicas.
@@ -40,6 +40,7 @@ impl Collector for ClusterCollector {
         encode_controller(&broker, &image, &mut encoder)?;
         encode_rebalance(&image, &mut encoder)?;
         encode_damage(&image, &mut encoder)?;
+        encode_isr_changes(broker.partitions.isr_counters(), &mut encoder)?;
         encode_replicas(&broker, &image, &mut encoder)
     }
 }
@@ -112,6 +113,20 @@ fn encode_controller(
         encode_gauge(encoder, brokers, active_brokers as f64)?;
     }
     Ok(())
+}
+
+fn encode_isr_changes(counters: &IsrCounters, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
+    let shrinks = (
+        "kafka_server_replicamanager_isrshrinks",
+        "Followers that have left the ISR of a partition that this node leads",
+    );
+    let totals = ShrinkReason::ALL.map(|reason| (reason.name(), counters.shrinks(reason)));
+    encode_by_reason(encoder, shrinks, totals.into_iter())?;
+    let expands = (
+        "kafka_server_replicamanager_isrexpands",
+        "Followers that have joined the ISR of a partition that this node leads",
+    );
+    encode_counter(encoder, expands, counters.expands() as f64)
 }
 
 /// The time that a coordinator gets to abort a transaction, before that counts as late. As in Kafka.

@@ -4,11 +4,9 @@ use std::fmt;
 
 use chronik_base::deletion::{self, Amount};
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
-use prometheus_client::metrics::MetricType;
-use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::encoding::DescriptorEncoder;
 
-use super::encode::NameAndHelp;
+use super::encode::encode_by_reason;
 
 /// The names of the reasons of each layer.
 const REASONS: &[&[&str]] = &[
@@ -29,26 +27,18 @@ impl Collector for DeletionsCollector {
             "chronik_deleted_items",
             "Offsets of logs, objects and offsets of groups that this node has deleted or set aside",
         );
-        encode_by_reason(&mut encoder, items, |total| total.items)?;
+        encode_by_reason(&mut encoder, items, totals(|it| it.items))?;
         let bytes = (
             "chronik_deleted_bytes",
             "Bytes that this node has deleted or set aside",
         );
-        encode_by_reason(&mut encoder, bytes, |total| total.bytes)
+        encode_by_reason(&mut encoder, bytes, totals(|it| it.bytes))
     }
 }
 
-fn encode_by_reason(
-    encoder: &mut DescriptorEncoder<'_>,
-    (name, help): NameAndHelp<'_>,
-    value: fn(Amount) -> u64,
-) -> fmt::Result {
-    let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
-    for reason in REASONS.iter().copied().flatten() {
-        let total = ConstCounter::new(value(deletion::total(reason)));
-        total.encode(metric.encode_family(&[("reason", *reason)])?)?;
-    }
-    Ok(())
+fn totals(value: fn(Amount) -> u64) -> impl Iterator<Item = (&'static str, u64)> {
+    let reasons = REASONS.iter().copied().flatten();
+    reasons.map(move |reason| (*reason, value(deletion::total(reason))))
 }
 
 #[cfg(test)]

@@ -32,6 +32,19 @@ pub(super) fn encode_counter(
     ConstCounter::new(value).encode(metric)
 }
 
+/// Encodes a counter with one series for each value of the label `reason`.
+pub(super) fn encode_by_reason(
+    encoder: &mut DescriptorEncoder<'_>,
+    (name, help): NameAndHelp<'_>,
+    totals: impl Iterator<Item = (&'static str, u64)>,
+) -> fmt::Result {
+    let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
+    for (reason, total) in totals {
+        ConstCounter::new(total).encode(metric.encode_family(&[("reason", reason)])?)?;
+    }
+    Ok(())
+}
+
 /// Encodes a gauge with a value for each set of labels.
 pub(super) fn encode_gauge_family<L: EncodeLabelSet>(
     encoder: &mut DescriptorEncoder<'_>,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_base::ids::{NodeId, TopicPartition};
+use chronik_base::ids::{BrokerEpoch, NodeId, TopicPartition};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
@@ -30,6 +30,8 @@ pub(super) struct LaneTask {
     context: Arc<SenderContext>,
     lane: Lane,
     follower: NodeId,
+    /// The registration for which the lane was started.
+    follower_epoch: BrokerEpoch,
     /// Where to look for the follower. The handshake shows which node answers.
     addresses: Arc<[String]>,
     commands: mpsc::UnboundedReceiver<LaneCommand>,
@@ -48,7 +50,7 @@ impl LaneTask {
     pub(super) fn new(
         context: Arc<SenderContext>,
         lane: Lane,
-        follower: NodeId,
+        (follower, follower_epoch): (NodeId, BrokerEpoch),
         addresses: Arc<[String]>,
         commands: mpsc::UnboundedReceiver<LaneCommand>,
         routes: Arc<LaneRoutes>,
@@ -58,6 +60,7 @@ impl LaneTask {
             context,
             lane,
             follower,
+            follower_epoch,
             addresses,
             commands,
             routes,
@@ -89,6 +92,7 @@ impl LaneTask {
                     };
                     tracing::info!(%follower, %lane, "connection to follower ended: {error}");
                     self.link = None;
+                    self.inform_partitions();
                     // After the first short link this reconnects at once, to find out whether the
                     // follower's process is gone.
                     if since.elapsed() >= LINK_TIMEOUT {
@@ -101,6 +105,7 @@ impl LaneTask {
                 }
                 Err(error) => {
                     self.report_failure(&error, backoff, was_connected);
+                    self.inform_partitions();
                     was_connected = false;
                     if self.pause(backoff.next_delay()).await.is_err() {
                         return;
@@ -129,6 +134,13 @@ impl LaneTask {
                 command = self.commands.recv() => self.handle_command(command.ok_or(LaneClosed)?),
                 () = &mut delay => return Ok(()),
             }
+        }
+    }
+
+    /// Tells the partitions on this lane that their link has failed.
+    fn inform_partitions(&self) {
+        for led in self.assigned.values() {
+            (self.context.leaders).on_link_failure(*led, self.follower, self.follower_epoch);
         }
     }
 

@@ -235,11 +235,12 @@ impl FollowerLanes {
         live_lanes: u8,
     ) -> Self {
         let (routes, inboxes) = LaneRoutes::new(live_lanes, context.live_queue_bytes);
+        let follower_epoch = registration.epoch;
         let start = |(lane, commands)| {
             let task = LaneTask::new(
                 Arc::clone(context),
                 lane,
-                follower,
+                (follower, follower_epoch),
                 Arc::clone(addresses),
                 commands,
                 Arc::clone(&routes),

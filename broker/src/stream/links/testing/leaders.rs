@@ -260,4 +260,6 @@ impl LeaderReplicas for FakeLeaders {
         );
         self.events.send_modify(|events| events.push(event));
     }
+
+    fn on_link_failure(&self, _: LedPartition, _: NodeId, _: BrokerEpoch) {}
 }
