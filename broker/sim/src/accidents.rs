@@ -208,6 +208,13 @@ mod tests {
     }
 
     #[test]
+    fn truncated_records_that_return_with_an_old_segment_are_never_served() {
+        for seed in [83_400_063, 83_400_385] {
+            assert_holds(seed, Scenario::with_accidents);
+        }
+    }
+
+    #[test]
     fn a_leftover_that_displaces_segments_is_found() {
         let bug = PlantedBug::LeftoverEndsLog;
         assert_found_by_pinned_seeds(&[bug], Scenario::with_accidents, &[FINDING_SEED]);

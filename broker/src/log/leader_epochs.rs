@@ -123,6 +123,32 @@ impl LeaderEpochCache {
         Offset::FIRST
     }
 
+    /// The parts of these offsets for which another history has a later epoch, in order.
+    pub fn earlier_than(&self, other: &[EpochEntry], offsets: Range<Offset>) -> Vec<Range<Offset>> {
+        let ends = other.iter().skip(1).map(|it| it.start).chain([offsets.end]);
+        let spans = other.iter().zip(ends).map(|(entry, end)| {
+            let reached = self.entries.partition_point(|it| it.epoch < entry.epoch);
+            let reached_at = self.entries.get(reached).map_or(end, |it| it.start);
+            entry.start.max(offsets.start)..end.min(reached_at).min(offsets.end)
+        });
+        spans.filter(|it| !it.is_empty()).collect()
+    }
+
+    /// Takes the epochs of another history for these offsets, where they are later. Those that follow are
+    /// raised as far as their order demands.
+    pub fn raise(&mut self, other: &[EpochEntry], offsets: Range<Offset>) {
+        let taken = other.iter().filter(|it| it.start < offsets.end);
+        let taken = taken.map(|it| EpochEntry {
+            start: it.start.max(offsets.start),
+            ..*it
+        });
+        let mut all: Vec<_> = self.entries.drain(..).chain(taken).collect();
+        all.sort_by_key(|it| (it.start, it.epoch));
+        for entry in all {
+            self.assign(entry.epoch, entry.start);
+        }
+    }
+
     /// The largest known epoch that is not newer than `epoch`, and its end offset (KIP-101,
     /// KIP-279). An epoch older than all known ones ends where the first known one begins. `None`
     /// if `epoch` is newer than all.
@@ -189,6 +215,19 @@ mod tests {
         cache
             .end_offset_for(LeaderEpoch::new(epoch), Offset::new(90))
             .map(|(epoch, end)| (epoch.get(), end.get()))
+    }
+
+    #[test]
+    fn a_history_is_raised_where_another_has_later_epochs() {
+        let range = |start, end| Offset::new(start)..Offset::new(end);
+        let other = cache(&[(0, 0), (2, 10), (3, 20), (5, 30)]);
+        let mut own = cache(&[(0, 0), (1, 10), (3, 25), (4, 28), (5, 40), (6, 60)]);
+        let earlier = own.earlier_than(other.entries(), range(12, 35));
+        assert_eq!(earlier, [range(12, 20), range(20, 25), range(30, 35)]);
+        own.raise(other.entries(), range(12, 35));
+        let raised = [(0, 0), (1, 10), (2, 12), (3, 20), (4, 28), (5, 30), (6, 60)];
+        assert_eq!(own, cache(&raised));
+        assert!(own.earlier_than(other.entries(), range(12, 90)).is_empty());
     }
 
     #[test]

@@ -79,7 +79,7 @@ pub use files::LOCAL_START_FILE;
 pub use health::{DamagedLogs, EndState, LogDamage};
 pub use leader_epochs::{EpochEntry, LeaderEpochCache};
 pub use manager::{LogManager, Scrubber};
-pub use partition_log::{LocalStart, Log, LogPin, MirrorAppend, find_record};
+pub use partition_log::{LocalStart, Log, LogPin, MirrorAppend, OtherHistory, find_record};
 pub use repair::{LogPiece, LogSummary, SegmentHoles, SegmentRewrite};
 pub use state::PurgeState;
 pub use types::{

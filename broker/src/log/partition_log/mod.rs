@@ -21,6 +21,7 @@ mod restart;
 mod retention;
 mod retry;
 mod scrub;
+mod stale_records;
 mod takeover;
 mod truncate;
 
@@ -38,6 +39,7 @@ pub use mirror::MirrorAppend;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 pub use remote::LogPin;
 pub use restart::LocalStart;
+pub use stale_records::OtherHistory;
 
 use super::broker_topic_stats::{BrokerTopicMetrics, ClientBytes, TopicCounter};
 use super::config::LogConfig;

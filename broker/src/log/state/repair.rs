@@ -1,9 +1,12 @@
 //! What a repair changes of a log's state, besides replacing segments.
 
+use std::ops::Range;
+
 use chronik_base::ids::Offset;
 use chronik_base::record::batch::BatchHeader;
 
 use super::LogState;
+use crate::log::leader_epochs::EpochEntry;
 use crate::log::producer_state::ProducerStateManager;
 use crate::log::segment::transaction_index::{AbortedTransaction, TransactionIndex};
 
@@ -55,6 +58,12 @@ impl LogState {
     /// Makes the producer state count as changed, so that it gets a new snapshot.
     pub(crate) fn request_producer_snapshot(&mut self) {
         self.producers_version += 1;
+    }
+
+    /// See [`crate::log::LeaderEpochCache::raise`].
+    pub(crate) fn raise_epochs(&mut self, other: &[EpochEntry], offsets: Range<Offset>) {
+        self.epochs.raise(other, offsets);
+        self.debug_validate();
     }
 
     /// Removes the epochs that begin at this offset or later.

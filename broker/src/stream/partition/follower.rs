@@ -72,6 +72,12 @@ impl Partition {
         let known_leader = self.state.lock().known_leader();
         let acks = session.begin_truncation(known_leader, id)?;
         let reason = self.defend_committed_records(resume_point)?;
+        let later =
+            (resume_point.leader_log).and_then(|it| self.later_history(&resume_point.epochs, it));
+        if later.is_some_and(|it| self.mark_stale_records(&it)) {
+            // The next session compares the corrected history.
+            return Err(RejectReason::NotYetKnown);
+        }
         if let Some(end) = self.proven_end(resume_point) {
             // The next session resumes there.
             let truncated = self.log.truncate_to(end, TruncationReason::Uncommitted);

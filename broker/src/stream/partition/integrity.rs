@@ -5,15 +5,18 @@
 use std::ops::Range;
 
 use chronik_base::ids::{LeaderEpoch, Offset};
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 
 use super::Partition;
 use super::continuation::Continuation;
 use super::role::Doubts;
 use super::state::ReplicaState;
-use crate::log::{EndState, LogError, TruncationReason};
+use crate::log::{EndState, EpochEntry, LogError, OtherHistory, TruncationReason};
 use crate::metadata::{Damage, MAX_DAMAGED_RANGES, PartitionRegistration, RemoteLog};
-use crate::stream::replication::{RejectReason, ResumePoint};
+use crate::stream::replication::{LogExtent, RejectReason, ResumePoint};
 use crate::stream::resume_point::lacks_record;
+
+static FAILURES: RateLimitedLog = RateLimitedLog::new("failed searches for stale records");
 
 #[derive(Debug, Default)]
 pub(super) struct IntegrityState {
@@ -32,6 +35,10 @@ pub(super) struct IntegrityState {
     is_verifying: bool,
     /// The registration's.
     unclean_epoch: Option<LeaderEpoch>,
+    /// Whether the log was damaged when it was opened.
+    was_damaged: bool,
+    /// Whether records have been found to be stale since then.
+    has_marked_stale: bool,
     /// Committed records that the leader lacks.
     conflict: Option<Range<Offset>>,
 }
@@ -59,6 +66,7 @@ impl Partition {
     ) {
         if state.epoch.is_none() {
             self.recall_damage(registration);
+            state.integrity.was_damaged = self.log.is_damaged();
             state.integrity.is_end_verified = self.log.end_state() == EndState::Verified;
         }
         if registration.damaged_replica(self.node).is_some() {
@@ -169,6 +177,64 @@ impl Partition {
             tracing::warn!(topic = %self.topic, partition = %self.index(), %error, "cannot check the epoch of the last batch");
             false
         })
+    }
+
+    /// Another replica's history, if this log is not verified yet and has earlier epochs within it.
+    ///
+    /// Below its purged end, a history may have a later epoch for a gap than the true one. That part counts
+    /// only after damage, and only once, because a repair may bring the same records back.
+    pub(in crate::stream) fn later_history(
+        &self,
+        epochs: &[EpochEntry],
+        log: LogExtent,
+    ) -> Option<OtherHistory> {
+        let state = self.state.lock();
+        let integrity = &state.integrity;
+        if integrity.is_end_verified || state.mirror.is_some() {
+            return None;
+        }
+        let is_suspect =
+            (integrity.was_damaged || self.may_lack_end()) && !integrity.has_marked_stale;
+        drop(state);
+        let start = if is_suspect {
+            Offset::FIRST
+        } else {
+            log.purged_end
+        };
+        let other = OtherHistory {
+            epochs: epochs.to_vec(),
+            offsets: start..log.end,
+        };
+        Some(other).filter(|it| !self.log.offsets_of_earlier_epochs(it).is_empty())
+    }
+
+    /// See [`crate::log::Log::mark_stale_records`]. Returns whether the comparison has to be repeated, because
+    /// the log has new damage or could not be read. The caller holds the lock of the session. Blocks.
+    pub(super) fn mark_stale_records(&self, other: &OtherHistory) -> bool {
+        let (topic, partition) = (&self.topic, self.index());
+        match self.log.mark_stale_records(other) {
+            Ok(None) => false,
+            Ok(Some(first_offset)) => {
+                tracing::error!(%topic, %partition, %first_offset, "records that a later leader has replaced are back, as with an old copy of a segment; they are repaired");
+                self.state.lock().integrity.has_marked_stale = true;
+                true
+            }
+            Err(error) => {
+                if let Some(line) = FAILURES.line() {
+                    tracing::warn!(%topic, %partition, %error, left_out = line.left_out(), "cannot compare the epochs of records with those of another replica");
+                }
+                true
+            }
+        }
+    }
+
+    /// Like `mark_stale_records`, for a replica that is elected and may begin to lead at any time.
+    pub(in crate::stream) fn mark_stale_records_unless_leading(
+        &self,
+        other: &OtherHistory,
+    ) -> bool {
+        let _session = self.session.lock();
+        self.led_epoch().is_none() && self.mark_stale_records(other)
     }
 
     /// The metadata remembers damage across restarts.

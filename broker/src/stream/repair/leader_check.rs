@@ -11,11 +11,12 @@ use futures::StreamExt as _;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::comparison::longer_replica;
-use super::{Repairs, ReplicaSummary, is_available};
+use super::{Repairs, ReplicaSummary, is_available, on_disk};
 use crate::metadata::{Command, Image, PartitionRegistration};
 use crate::stream::Partition;
 use crate::stream::isr_maintenance::REPLY_TIMEOUT;
 use crate::stream::partition::Prerequisite::LogComparison;
+use crate::stream::replication::LogExtent;
 
 /// For how long after its start a node waits for replicas that don't answer, unless it knows of a loss.
 /// The nodes of a cluster that has lost its power don't start at the same moment. For so long it also waits
@@ -131,6 +132,9 @@ impl Repairs {
             if !it.has_heard_enough(image, node, &answers, is_starting) {
                 continue;
             }
+            if find_stale_records(&it, &answers).await {
+                continue;
+            }
             let own = it.partition.log().summary();
             let better = longer_replica(&own, it.may_lack_end, registration, &answers);
             if let Some((to, summary, reason)) = better {
@@ -161,4 +165,27 @@ impl Repairs {
         let commands = futures::stream::iter(commands);
         commands.for_each_concurrent(MAX_PROPOSALS, propose).await;
     }
+}
+
+/// Whether the history of an intact replica shows records that the elected one must repair before it leads.
+async fn find_stale_records(waiting: &Waiting<'_>, answers: &[(NodeId, &ReplicaSummary)]) -> bool {
+    let (partition, registration) = (&waiting.partition, waiting.registration);
+    let high_watermark = partition.log().offsets().high_watermark;
+    for (node, ReplicaSummary { log, .. }) in answers {
+        let is_intact = log.holes.is_empty() && registration.damaged_replica(*node).is_none();
+        let is_trusted =
+            is_intact && (registration.is_eligible(*node) || log.high_watermark > high_watermark);
+        let extent = LogExtent {
+            purged_end: log.purged_end,
+            end: log.offsets.end,
+        };
+        if is_trusted && let Some(other) = partition.later_history(log.epochs.entries(), extent) {
+            let mark = move |it: &Partition| Ok(it.mark_stale_records_unless_leading(&other));
+            // A replica whose directory is offline does not lead either.
+            if on_disk(partition, mark).await.unwrap_or(true) {
+                return true;
+            }
+        }
+    }
+    false
 }

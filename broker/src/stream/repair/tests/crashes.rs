@@ -6,6 +6,7 @@ use chronik_base::record::{BatchBuilder, Compression};
 
 use super::cluster::{Cluster, Stop};
 use super::{assert_heals, flip, numbered, offsets, plain, segment, with_30_records};
+use crate::log::TruncationReason;
 use crate::metadata::Command;
 use crate::stream::testing::stored_batch;
 use crate::wal::Admission;
@@ -64,6 +65,20 @@ pub(super) fn append_epochs(cluster: &Cluster, at: usize, epochs: &[i32]) {
         (log.append_as_follower(end, batch, Admission::unbounded())).expect("appended");
     }
     cluster.logs(at).wal().sync_all().expect("synced");
+}
+
+fn fence(cluster: &Cluster, id: i32) {
+    let node = NodeId::new(id);
+    let epoch = cluster.plane_image().node(node).expect("registered").epoch;
+    cluster.command(Command::FenceNode { node, epoch });
+}
+
+/// Replaces the first segment and the checkpoint of node 0 with older copies.
+pub(super) fn restore_first_segment(cluster: &Cluster, older: &Damage) {
+    for name in ["data/log-checkpoint", "data/log-checkpoint.copy"] {
+        cluster.damage(0, name.as_ref(), older);
+    }
+    cluster.damage(0, &segment(0), older);
 }
 
 #[tokio::test(start_paused = true)]
@@ -146,15 +161,53 @@ async fn rule_22_a_leader_whose_batches_do_not_fit_the_only_copy_serves_its_othe
     let pair = pair.record(1000, None, None).build();
     cluster.append_to(&[0], &numbered(0..8));
     cluster.append_to(&[1], &[numbered(0..3), vec![pair], numbered(5..8)].concat());
-    let node = NodeId::new(1);
-    let epoch = cluster.plane_image().node(node).expect("registered").epoch;
-    cluster.command(Command::FenceNode { node, epoch });
+    fence(&cluster, 1);
     crash_twice(&mut cluster, 0);
     flip(&cluster, 0, 4, 80, 0);
     cluster.restart(0);
     cluster.until("leader", |it| it.serving() == Some(0)).await;
     assert!(cluster.log(0).is_unrepairable());
     assert_eq!(offsets(&cluster, 0, 5).0, [5, 6, 7]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_23_truncated_records_that_return_with_an_old_segment_are_repaired_before_they_are_served()
+ {
+    // The old segment is full, or leaves a hole.
+    for old_epochs in [&[1, 1, 1, 1][..], &[1, 1, 1]] {
+        let mut cluster = Cluster::start(2, plain()).await;
+        append_epochs(&cluster, 0, old_epochs);
+        let older = Damage::Restore(cluster.disks[0].copy());
+        let truncated = (cluster.log(0)).truncate_to(Offset::new(6), TruncationReason::Recopy);
+        truncated.expect("the disk works");
+        append_epochs(&cluster, 0, &[2; 5]);
+        append_epochs(&cluster, 1, &[1, 1, 2, 2, 2, 2, 2]);
+        cluster.log(1).advance_high_watermark(Offset::new(21));
+        // So that node 0 leads again.
+        fence(&cluster, 1);
+        cluster.stop(0, Stop::Clean);
+        restore_first_segment(&cluster, &older);
+        cluster.restart(0);
+        assert_eq!(
+            cluster.log(0).epoch_at(Offset::new(6)),
+            Some(LeaderEpoch::new(1))
+        );
+        cluster.until("repair", Cluster::is_intact).await;
+        assert_eq!(cluster.consume(0, 0).0, cluster.consume(1, 0).0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rule_23_committed_records_are_kept_although_another_replica_has_a_later_epoch_there() {
+    let mut cluster = Cluster::start(2, plain()).await;
+    append_epochs(&cluster, 0, &[1, 1, 3]);
+    append_epochs(&cluster, 1, &[1, 2, 3]);
+    let (committed, _) = cluster.consume(0, 0);
+    cluster.logs(0).close().expect("checkpointed");
+    cluster.stop(0, Stop::Crash);
+    cluster.restart(0);
+    cluster.until("leader", Cluster::is_intact).await;
+    assert_eq!(cluster.consume(0, 0).0, committed);
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,7 +4,7 @@
 use chronik_base::io::rng::Rng;
 
 use super::cluster::Record;
-use super::crashes::append_epochs;
+use super::crashes::{append_epochs, restore_first_segment};
 use super::random::{random_batches, seeds, table};
 use super::*;
 
@@ -26,12 +26,7 @@ async fn with_lost_epochs(own: &[i32], uploaded: &[i32], length: u64) -> (Cluste
     append_epochs(&store, 0, uploaded);
     cluster.upload(store.log(0));
     cluster.stop(0, Stop::Clean);
-    for (path, _) in cluster.disks[0].files(Path::new("data")) {
-        let name = path.to_string_lossy();
-        if path == segment(0) || (name.contains("checkpoint") && !name.contains("seal")) {
-            cluster.damage(0, &path, &older);
-        }
-    }
+    restore_first_segment(&cluster, &older);
     cluster.damage(0, &segment(10), &Damage::CutTo(length));
     cluster.restart(0);
     let hole = Offset::new(6)..Offset::new(10);
