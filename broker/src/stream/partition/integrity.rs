@@ -321,15 +321,21 @@ impl Partition {
 
     /// Where a log that may be an old copy has to end, if its leader would let it keep more. The leader
     /// trusts an eligible follower beyond what their epochs prove, but an old copy may have records that
-    /// the replica has replaced since.
+    /// the replica has replaced since. Without another sign of that, the leader's epochs have to show it.
     pub(super) fn proven_end(&self, point: &ResumePoint) -> Option<Offset> {
-        if !self.may_lack_end() || self.state.lock().is_mirror() {
+        let state = self.state.lock();
+        if state.is_mirror() || (state.integrity.is_end_verified && !self.may_lack_end()) {
             return None;
         }
-        let offsets = self.log.offsets();
+        let was_mirror = state.mirror.is_some();
+        drop(state);
+        let (offsets, leader) = (self.log.offsets(), point.leader_log?);
         let own = self.log.epochs_below(offsets.flushed_end);
-        let shared = own.common_end(offsets.flushed_end, &point.epochs, point.leader_log?.end);
-        Some(shared.max(offsets.high_watermark)).filter(|end| *end < point.truncate_to)
+        let shared = own.common_end(offsets.flushed_end, &point.epochs, leader.end);
+        let end = shared.max(offsets.high_watermark);
+        let exact = end.max(leader.purged_end)..point.truncate_to;
+        let is_replaced = !was_mirror && !own.earlier_than(&point.epochs, exact).is_empty();
+        (end < point.truncate_to && (is_replaced || self.may_lack_end())).then_some(end)
     }
 
     /// Whether a log that may be an old copy lacks tombstones that its leader has purged. The leader exempts

@@ -88,8 +88,13 @@ impl Partition {
             end: offsets.log_end,
         };
         let has_records = follower_state.flushed_end > follower_state.local_start;
+        // An eligible replica has all committed records, unless its files were replaced with older ones.
+        let is_old_copy = self.signals.reports_damage()
+            && !is_or_was_mirror
+            && follower_state.flushed_end < high_watermark;
         // A follower that has lost its records may begin within a batch, and has nothing to keep.
         let is_eligible = (leader.isr.is_member(follower) || leader.elr.contains(&follower))
+            && !is_old_copy
             && (has_records || split_batch.is_none_or(|(node, _)| node != follower));
         let limited = mirror_limit
             .into_iter()

@@ -1197,3 +1197,29 @@ fn rule_3_an_eligible_follower_drops_records_that_an_old_copy_has_brought_back()
     resume_with(&leader, &follower).expect("it follows");
     assert_eq!(follower.offsets().log_end, Offset::new(1));
 }
+
+#[test]
+fn rule_3_the_same_holds_for_a_compacted_log_without_another_sign_of_an_old_copy() {
+    // The follower ends below the high watermark, or the leader's gap is before the other record.
+    for (leader_batch, leader_end) in [(4, 5), (2, 3)] {
+        let node = TestNode::running();
+        node.partitions.expect_repairs();
+        let (leader, follower) = (node.partition("t"), node.partition("other"));
+        let without_leader = PartitionRegistration {
+            leader: None,
+            ..registration(6, &[0, 1], &[0, 1])
+        };
+        follow(&follower, &without_leader);
+        for (partition, base, epoch) in [(&leader, leader_batch, 2), (&follower, 2, 1)] {
+            follow_on(partition, 0, placed(1, 1, 1)).expect("a hole is filled");
+            follow_on(partition, 2, placed(1, base, epoch)).expect("it continues");
+        }
+        node.wal.sync_all().expect("synced");
+        leader.log().advance_high_watermark(Offset::new(leader_end));
+        follower.state.lock().epoch = None;
+        follower.log().set_end_state(EndState::Unverified);
+        lead(&leader, &registration(7, &[0, 1], &[0, 1]));
+        let resumed = resume_with(&leader, &follower);
+        assert_eq!(follower.log().offsets().log_end.get(), 2, "{resumed:?}");
+    }
+}
