@@ -215,6 +215,11 @@ mod tests {
     }
 
     #[test]
+    fn a_hole_is_repaired_although_a_truncation_removes_the_batches_after_it() {
+        assert_holds(83_600_254, Scenario::with_accidents);
+    }
+
+    #[test]
     fn a_leftover_that_displaces_segments_is_found() {
         let bug = PlantedBug::LeftoverEndsLog;
         assert_found_by_pinned_seeds(&[bug], Scenario::with_accidents, &[FINDING_SEED]);

@@ -33,31 +33,44 @@ impl Log {
     }
 
     /// If there are records at those offsets, takes the other history from the first one on, so that they
-    /// become holes. Returns its offset. This node must not lead. Blocks.
+    /// become holes, and returns that offset. This node must not lead. Blocks.
+    ///
+    /// Holes take the other history too. Recovery has guessed their epochs, and a truncation may remove the
+    /// later batches that show which records belong there.
     pub fn mark_stale_records(&self, other: &OtherHistory) -> Result<Option<Offset>, ReadError> {
         let ranges = self.offsets_of_earlier_epochs(other);
-        for range in &ranges {
-            let Some(first) = self.first_batch_with_records(range.clone())? else {
-                continue;
-            };
-            let stale = first..ranges[ranges.len() - 1].end;
-            self.state.lock().raise_epochs(&other.epochs, stale.clone());
-            self.suspect_offsets(&stale);
+        let (holes, end) = (self.damage().ranges, ranges.last().map(|it| it.end));
+        let mut found = ranges
+            .iter()
+            .map(|it| self.first_batch_with_records(it.clone(), &holes));
+        let first_stale = found.find_map(Result::transpose).transpose()?;
+        let first_in_hole = ranges.iter().find_map(|range| {
+            let hole = holes
+                .iter()
+                .find(|it| it.start < range.end && range.start < it.end)?;
+            Some(hole.start.max(range.start))
+        });
+        let Some((start, end)) = first_stale.into_iter().chain(first_in_hole).min().zip(end) else {
+            return Ok(None);
+        };
+        self.state.lock().raise_epochs(&other.epochs, start..end);
+        if let Some(first) = first_stale {
+            self.suspect_offsets(&(first..end));
             // First the holes, or the replay could come before their repair.
             let surveyed = self.survey_suspects();
             self.state.lock().mark_unreplayed(first);
             self.update_damage();
             surveyed?;
-            return Ok(Some(first));
         }
-        Ok(None)
+        Ok(first_stale)
     }
 
     fn first_batch_with_records(
         &self,
         offsets: Range<Offset>,
+        holes: &[Range<Offset>],
     ) -> Result<Option<Offset>, ReadError> {
-        let (holes, mut next) = (self.damage().ranges, offsets.start);
+        let mut next = offsets.start;
         while next < offsets.end {
             if let Some(hole) = holes.iter().find(|it| it.contains(&next)) {
                 next = hole.end;
