@@ -19,6 +19,7 @@ use crate::stream::resume_point::lacks_record;
 static FAILURES: RateLimitedLog = RateLimitedLog::new("failed searches for stale records");
 
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct IntegrityState {
     /// The leader epoch in which no other replica had more.
     compared_epoch: Option<LeaderEpoch>,
