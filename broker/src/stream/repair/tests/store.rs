@@ -1,6 +1,7 @@
 //! Logs that are repaired from the object store. Its copy may have epochs that recovery could not see, and
 //! may be compacted more, less or as much.
 
+use chronik_base::ids::LeaderEpoch;
 use chronik_base::io::rng::Rng;
 
 use super::cluster::Record;
@@ -32,7 +33,10 @@ async fn with_lost_epochs(own: &[i32], uploaded: &[i32], length: u64) -> (Cluste
     let hole = Offset::new(6)..Offset::new(10);
     assert_eq!(cluster.log(0).damage().ranges, [hole]);
     assert_eq!(
-        cluster.log(0).epoch_at(Offset::new(9)).map(|it| it.get()),
+        cluster
+            .log(0)
+            .epoch_at(Offset::new(9))
+            .map(LeaderEpoch::get),
         Some(own[1])
     );
     (cluster, store)
@@ -45,7 +49,7 @@ async fn rule_22_the_store_fills_a_hole_in_which_an_epoch_began() {
         cluster.until("repair", Cluster::is_intact).await;
         assert_eq!(cluster.consume(0, 0).0, store.consume(0, 0).0);
         let epoch = cluster.log(0).epoch_at(Offset::new(6));
-        assert_eq!(epoch.map(|it| it.get()), Some(epochs[2]));
+        assert_eq!(epoch.map(LeaderEpoch::get), Some(epochs[2]));
     }
 }
 
