@@ -64,6 +64,15 @@ groups:
         annotations:
           summary: '{{ $value }} nodes of {{ $labels.namespace }}/{{ $labels.chronik_cluster }} are fenced'
           description: The controller gets no heartbeats from these nodes, or their disks have stalled. Check their pods and logs.
+      - alert: ChronikNodeDegraded
+        expr: max by (namespace, chronik_cluster, pod, cause) (chronik_node_degraded{cause!="maintenance"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.pod }} is degraded: {{ $labels.cause }}'
+          description: >-
+            The node has left each ISR that can spare it, so the partitions tolerate fewer failures.
+            `chronik cluster status` says why. Check its disk and its network. It returns by itself when the cause is gone.
       - alert: ChronikConsumerGroupStalled
         expr: >-
           kafka_consumergroup_lag_sum > 0

@@ -30,6 +30,8 @@ settings! {
             "Id of this broker. The same as `node_id`.";
         broker_rack: Option<String> = String "broker.rack", None, Any, ReadOnly,
             "Rack (availability zone) of this broker. Replicas of a partition are spread over racks.";
+        chronik_health_enable: bool = Boolean "chronik.health.enable", Some("true"), Any, ClusterWide,
+            "Whether the controller [degrades](../operate/failures.md#a-degraded-node) a node that slows down applications, and a node that is cut off sends its clients away. Kafka has no such setting.";
         chronik_mirror_throttled_rate: Option<i64> = Long "chronik.mirror.throttled.rate", None, AtLeast(1), ClusterWide,
             "Rate at which each node copies from the sources of [mirrors](../operate/mirroring.md), in bytes per second. Kafka has no such setting.";
         chronik_schema_registry_enable: bool = Boolean "chronik.schema.registry.enable", Some("false"), Any, ClusterWide,

@@ -109,6 +109,8 @@ pub struct NodeConfig {
     pub durability: Durability,
     /// How long a disk operation may take before the disk counts as stalled.
     pub disk_stall_timeout: Duration,
+    /// How long a degraded node must be well, unless it has had relapses.
+    pub health_recovery_time: Duration,
     /// The time between the starts of two passes of the scrubber.
     pub scrub_interval: Duration,
     /// For each data directory. 0 turns scrubbing off.
@@ -470,6 +472,13 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
         default: "fsync",
         documentation: "When a write is acknowledged: `fsync` after it is flushed to disk, `os` after it is in the page \
                         cache of the operating system, as in Apache Kafka.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.health.recovery.ms",
+        default: "10000",
+        documentation: "How long a [degraded](../operate/failures.md#a-degraded-node) node must be well before it returns, \
+                        1000 at least. After relapses it is 4, 16 and 64 times as long. The controller's value counts.",
         synonyms: &[],
     },
     NodeSetting {

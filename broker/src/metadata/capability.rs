@@ -43,6 +43,8 @@ pub enum Capability {
     SignsOfLife,
     TopicRestore,
 
+    /// The metadata marks nodes as degraded.
+    DegradedNodes,
     /// No node is left whose followers apply retention themselves.
     LeaderRetention,
     /// The nodes keep out the voters that a quorum recovery has given up.
@@ -74,9 +76,10 @@ impl Capability {
             | Self::SchemaRegistry
             | Self::SignsOfLife
             | Self::TopicRestore => ClusterVersion::INTEGRITY,
-            Self::LeaderRetention | Self::QuorumRecovery | Self::ReservedSchemaIds => {
-                ClusterVersion::SELF_HEALING
-            }
+            Self::DegradedNodes
+            | Self::LeaderRetention
+            | Self::QuorumRecovery
+            | Self::ReservedSchemaIds => ClusterVersion::SELF_HEALING,
         }
     }
 }

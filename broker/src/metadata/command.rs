@@ -12,6 +12,7 @@ use uuid::Uuid;
 
 use super::backup_check::BackupCheck;
 use super::damage::Damage;
+use super::degradation::Degradation;
 use super::endpoints::ListenerEndpoints;
 use super::features::FeatureUpdate;
 use super::mirror::{MirrorChange, MirrorCommand};
@@ -160,6 +161,18 @@ pub enum Command {
         node: NodeId,
         /// The registration to unfence. Another registration stays fenced.
         epoch: BrokerEpoch,
+    },
+    /// Marks a node as degraded. It hands over its partitions, and leaves each ISR that can spare it. Except
+    /// for maintenance, this is refused unless a healthy majority remains.
+    DegradeNode {
+        node: NodeId,
+        cause: Degradation,
+    },
+    /// Removes that mark, if there is one.
+    EndDegradation {
+        node: NodeId,
+        /// Whether an administrator asks for it. Otherwise a node stays in maintenance.
+        is_manual: bool,
     },
     /// Removes a node's registration and drain, and removes the node from all ISRs. Replicas stay
     /// assigned to it. Refused while the node is the only possible leader of a partition.
@@ -348,7 +361,9 @@ impl Command {
                     },
                 ..
             }) => ClusterVersion::INTEGRITY,
-            Self::ReserveSchemaIds(_) => ClusterVersion::SELF_HEALING,
+            Self::ReserveSchemaIds(_) | Self::DegradeNode { .. } | Self::EndDegradation { .. } => {
+                ClusterVersion::SELF_HEALING
+            }
             Self::UpdateFeatures(_) => ClusterVersion::COORDINATORS,
             Self::CommitRemoteLogs(commits) if commits.iter().any(RemoteCommit::names_pack) => {
                 ClusterVersion::INTEGRITY

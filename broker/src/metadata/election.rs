@@ -5,6 +5,7 @@
 
 use chronik_base::ids::{BrokerEpoch, NodeId};
 
+use super::degradation::MIN_COPIES;
 use super::outcome::Refused;
 use super::remote::LeaderRecovery;
 use super::topology::PartitionRegistration;
@@ -16,17 +17,19 @@ pub(super) struct Candidate {
     pub epoch: BrokerEpoch,
     /// Whether the node is about to stop. It is elected only if no other replica can lead.
     pub stopping: bool,
-    /// Whether some clients can't reach the node yet. It is elected only before a stopping node.
+    /// Whether the node is degraded. It is elected only before a stopping node.
+    pub is_degraded: bool,
+    /// Whether some clients can't reach the node yet. It is elected only before those two.
     pub awaits_addresses: bool,
 }
 
 impl Candidate {
     /// The rank of a node against which nothing speaks.
-    const BEST_RANK: (bool, bool) = (false, false);
+    const BEST_RANK: [bool; 3] = [false; 3];
 
-    /// Lower is better. Without nodes that await addresses, this is the order of all earlier releases.
-    fn rank(self) -> (bool, bool) {
-        (self.stopping, self.awaits_addresses)
+    /// Lower is better. Each part is false in the cluster versions that lack it, so all releases agree.
+    fn rank(self) -> [bool; 3] {
+        [self.stopping, self.is_degraded, self.awaits_addresses]
     }
 }
 
@@ -66,8 +69,8 @@ pub(super) fn initial_registration(
 /// are empty, the last leader may lead again, provided that it still has its data directory.
 /// Otherwise there is no leader, unless the partition is being restored: then any replica will do.
 ///
-/// A replica with holes, or a node that is stopping or awaits addresses is elected only if there is no better candidate. Among
-/// such nodes of the same rank, the current leader stays.
+/// A replica with holes, or a node that is stopping, is degraded or awaits addresses is elected only if there is no
+/// better candidate. Among such nodes of the same rank, the current leader stays.
 fn next_leader(
     partition: &PartitionRegistration,
     alive: impl Fn(NodeId) -> Option<Candidate>,
@@ -123,10 +126,11 @@ pub(super) fn would_change_leader(
     next_leader(partition, alive).is_some_and(|(next, _)| partition.leader != Some(next))
 }
 
-/// Whether the preferred replica may take over from the leader: it is not about to stop, and no
-/// fewer clients reach it.
+/// Whether the preferred replica may take over from the leader: it is neither about to stop nor
+/// degraded, and no fewer clients reach it.
 pub(super) fn may_take_over(preferred: Candidate, leader: Option<Candidate>) -> bool {
     !preferred.stopping
+        && !preferred.is_degraded
         && (!preferred.awaits_addresses || leader.is_none_or(|it| it.awaits_addresses))
 }
 
@@ -211,6 +215,39 @@ fn lead(partition: &mut PartitionRegistration, elected: Option<(NodeId, BrokerEp
             partition.elr.retain(|&eligible| eligible != leader);
             partition.pass_reset_to(leader);
         }
+    }
+}
+
+/// Takes a degraded member out of the ISR if that can spare it, and elects another leader if possible.
+///
+/// A leader that `is_unreachable` for its followers can't get them back into the ISR. If it is the last member,
+/// it makes way for a healthy replica of the ELR, as if it were fenced.
+pub(super) fn sideline(
+    partition: &mut PartitionRegistration,
+    node: NodeId,
+    is_unreachable: bool,
+    minimum: usize,
+    alive: impl Fn(NodeId) -> Option<Candidate>,
+) {
+    // The ISR of a leader that recovers or resets its log has no other member.
+    if partition.recovery.is_some() || partition.pending_reset().is_some() {
+        return;
+    }
+    let mut rest = partition.isr.clone();
+    rest.retain(|&member| member != node);
+    let is_intact =
+        |it: &&NodeId| partition.damaged_replica(**it).is_none() && !partition.offline.contains(it);
+    let is_healthy = |it: &NodeId| alive(*it).is_some_and(|it| it.rank() == Candidate::BEST_RANK);
+    let has_successor = partition.elr.iter().filter(is_intact).any(is_healthy);
+    let stays = |it: &&NodeId| alive(**it).is_some_and(|it| !it.stopping);
+    let copies = rest.iter().filter(is_intact).filter(stays).count();
+    if (copies >= minimum.max(MIN_COPIES) && !partition.move_needs(node, minimum))
+        || (is_unreachable && rest.is_empty() && has_successor)
+    {
+        replace_isr(partition, rest, minimum);
+    }
+    if partition.leader == Some(node) {
+        elect(partition, minimum, alive);
     }
 }
 
@@ -362,6 +399,7 @@ mod tests {
         |node| {
             let epoch = BrokerEpoch::new(100 + i64::from(node.get()));
             ids.contains(&node.get()).then(|| Candidate {
+                is_degraded: false,
                 awaits_addresses: false,
                 epoch,
                 stopping: stopping.contains(&node.get()),

@@ -1,8 +1,9 @@
 //! Heartbeats, by which the controller knows which nodes are alive: the messages, and the
 //! interfaces to send and to receive them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
+use std::time::Duration;
 
 use chronik_base::ids::{BrokerEpoch, NodeId};
 use uuid::Uuid;
@@ -24,7 +25,35 @@ pub struct Heartbeat {
     pub disk: DiskState,
     /// What the node's system clock shows, in ms since the Unix epoch. Releases up to 0.3 don't say.
     pub time_ms: Option<i64>,
+    /// Of its slowest disk. Releases up to 0.3 report neither this nor their links.
+    pub syncs: Option<SyncReport>,
+    /// `None` while the node starts.
+    pub links: Option<LinkFaults>,
 }
+
+/// How long the syncs of a disk take.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SyncReport {
+    pub recent: Duration,
+    /// `None` unless its last syncs have together taken long enough to judge it by them.
+    pub sustained: Option<Duration>,
+    pub bytes_per_second: u64,
+}
+
+/// How long a node reports a failure of a link. That is longer than an attempt to connect and the pause after it.
+pub const LINK_FAILURE_MEMORY: Duration = Duration::from_secs(4);
+
+/// What is wrong with a leader's link to a follower.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LinkFault {
+    /// It has failed lately.
+    Unsteady,
+    /// It has failed lately, and an ISR waits for the follower.
+    Blocking,
+}
+
+/// By follower.
+pub type LinkFaults = BTreeMap<NodeId, LinkFault>;
 
 /// Whether a node's disk answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -64,6 +93,7 @@ pub enum HeartbeatReply {
         /// Whether the node is still fenced. The controller unfences it once its image has caught
         /// up.
         fenced: bool,
+        degraded: bool,
         full_disks: FullDisks,
         /// Whether the controller acts on `Heartbeat::disk`. Those of 0.1 and 0.2 don't.
         reads_disk_state: bool,
@@ -74,6 +104,8 @@ pub enum HeartbeatReply {
     NotLeader {
         /// The leader, as far as the receiver knows.
         leader: Option<NodeId>,
+        /// Whether the receiver's image is at least as new as the sender's, and shows the sender as fenced.
+        fenced: bool,
     },
     /// The heartbeat is from an old registration: another process has registered with this node id,
     /// or the node was unregistered.

@@ -16,6 +16,7 @@ use imbl::{OrdMap, OrdSet, Vector};
 
 use super::backup_check::BackupCheck;
 use super::command::Command;
+use super::degradation::Degradation;
 use super::election::Candidate;
 use super::endpoints::ListenerEndpoints;
 use super::features::Feature;
@@ -54,6 +55,7 @@ pub struct Image {
     pub(super) endpoints: OrdMap<NodeId, Arc<ListenerEndpoints>>,
     /// The nodes in `endpoints` that have further listeners, without an address.
     pub(super) awaiting_addresses: OrdSet<NodeId>,
+    pub(super) degraded: OrdMap<NodeId, Degradation>,
     pub(super) topics_by_id: OrdMap<TopicId, Arc<Topic>>,
     pub(super) topics_by_name: OrdMap<Arc<str>, Arc<Topic>>,
     /// The last `MAX_DELETED_TOPICS` deleted topics, oldest first.
@@ -117,6 +119,7 @@ impl Image {
             nodes: OrdMap::new(),
             endpoints: OrdMap::new(),
             awaiting_addresses: OrdSet::new(),
+            degraded: OrdMap::new(),
             topics_by_id: OrdMap::new(),
             topics_by_name: OrdMap::new(),
             deleted_topics: Vector::new(),
@@ -312,6 +315,7 @@ impl Image {
         Some(Candidate {
             epoch: node.epoch,
             stopping: node.stopping,
+            is_degraded: self.is_degraded(id),
             awaits_addresses: self.awaits_addresses(id),
         })
     }

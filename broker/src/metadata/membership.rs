@@ -100,8 +100,8 @@ pub struct RaftStatus {
 }
 
 impl RaftStatus {
-    /// The best next leader: of the other voters that are alive, the one with the longest log.
-    /// Only the leader's view has one.
+    /// The best next leader: of the other voters that are alive, the one with the longest log. A degraded node
+    /// is the last choice. Only the leader's view has one.
     pub fn successor(&self, image: &Image) -> Option<NodeId> {
         let can_lead = |node: NodeId| {
             self.leader != Some(node)
@@ -113,7 +113,7 @@ impl RaftStatus {
         self.peers
             .iter()
             .filter(|peer| can_lead(peer.node))
-            .max_by_key(|peer| peer.matched)
+            .max_by_key(|peer| (!image.is_degraded(peer.node), peer.matched))
             .map(|peer| peer.node)
     }
 }

@@ -5,6 +5,7 @@
 //! - [`topology`]: the nodes, topics and partitions of a cluster
 //! - [`partitions`]: how a topic keeps its partitions
 //! - [`damage`]: the replicas that are damaged
+//! - [`degradation`]: the nodes on which no application should wait
 //! - [`topic_names`]: the names that topics may have
 //! - [`command`] and [`outcome`]: the changes that can be proposed, and their results
 //! - `propose`: proposes a command and waits for its outcome
@@ -42,6 +43,7 @@ pub mod codec;
 pub mod command;
 pub mod controller;
 pub mod damage;
+pub mod degradation;
 mod election;
 pub mod endpoints;
 pub mod features;
@@ -79,6 +81,7 @@ pub use command::{
     TopicPlacement,
 };
 pub use damage::{Damage, DamagedReplica, MAX_DAMAGED_RANGES};
+pub use degradation::Degradation;
 pub use endpoints::{ListenerEndpoints, ListenerId};
 pub use features::{Feature, FeatureUpdate};
 pub use heartbeat::{

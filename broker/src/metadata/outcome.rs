@@ -127,6 +127,8 @@ pub enum Refused {
     /// Without the node, a topic would have more replicas than there are nodes.
     #[error("too few nodes would be left for a topic's replicas")]
     TooFewNodes,
+    #[error("without the node, at most half of the nodes would be healthy")]
+    NoHealthyMajority,
     #[error("the node is not being drained")]
     NotDraining,
     /// The command's rebalance has ended, or another one has begun since the proposer read the image.

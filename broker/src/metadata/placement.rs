@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use chronik_base::ids::NodeId;
 
+use super::degradation::MIN_COPIES;
 use super::heartbeat::FullDisks;
 use super::image::Image;
 use super::topology::Node;
@@ -52,11 +53,15 @@ pub fn place_in(
             start,
         )
     };
-    let mut placed = avoiding(full_disks)?;
+    let mut avoided = full_disks.clone();
+    // With more replicas, an ISR can do without a degraded node.
+    if replication_factor <= MIN_COPIES {
+        avoided.extend(image.degraded_nodes().map(|(node, _)| node));
+    }
+    let mut placed = avoiding(&avoided)?;
     if image.awaiting_addresses.is_empty() {
         return Ok(placed);
     }
-    let mut avoided = full_disks.clone();
     avoided.extend(image.awaiting_addresses.iter().copied());
     let can_lead = |node: &NodeId| {
         !avoided.contains(node) && image.candidate(*node).is_some_and(|it| !it.stopping)

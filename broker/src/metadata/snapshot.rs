@@ -8,6 +8,7 @@ use prost::Message as _;
 use uuid::Uuid;
 
 use super::codec::damage::{damaged_replica_from, damaged_replica_to};
+use super::codec::degradation::{degraded_from, degraded_to};
 use super::codec::mirror::{marks_from, marks_to, mirrors_from, mirrors_to};
 use super::codec::rebalance::{rebalance_from, rebalance_to};
 use super::codec::remote::{self, recovery_from, recovery_to};
@@ -86,6 +87,10 @@ pub fn encode(image: &Image) -> Vec<u8> {
             .drains()
             .map(|(node, drain)| drain_to(node, drain))
             .collect(),
+        degraded: image
+            .degraded_nodes()
+            .map(|(node, cause)| degraded_to(node, cause))
+            .collect(),
         stop: image.stop.map(stop_to),
         operator: image.operator.as_ref().map(lease_to),
         throttle: image.throttle,
@@ -125,6 +130,8 @@ pub fn decode(bytes: Bytes) -> Result<Image, DecodeError> {
     image.mirrors = mirrors_from(snapshot.mirrors.unwrap_or_default())?;
     let recoveries = snapshot.quorum_recoveries.iter().map(quorum_recovery_from);
     image.quorum_recoveries = recoveries.collect::<Result<_, _>>()?;
+    let degraded = snapshot.degraded.into_iter().map(degraded_from);
+    image.degraded = degraded.collect::<Result<_, _>>()?;
     for node in snapshot.endpoints {
         let endpoints = Arc::new(endpoints_from(node.endpoints)?);
         let id = node.node.try_into()?;

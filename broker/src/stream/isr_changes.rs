@@ -10,12 +10,20 @@ pub enum ShrinkReason {
     /// Its link has failed, and it has acknowledged no records since.
     Link,
     DiskFull,
+    /// It is degraded, and the ISR can spare it.
+    Degraded,
     /// The metadata says that it is fenced, offline or damaged, or no longer a replica.
     Metadata,
 }
 
 impl ShrinkReason {
-    pub const ALL: [Self; 4] = [Self::Lag, Self::Link, Self::DiskFull, Self::Metadata];
+    pub const ALL: [Self; 5] = [
+        Self::Lag,
+        Self::Link,
+        Self::DiskFull,
+        Self::Degraded,
+        Self::Metadata,
+    ];
 
     /// The label of the metric.
     pub const fn name(self) -> &'static str {
@@ -23,6 +31,7 @@ impl ShrinkReason {
             Self::Lag => "lag",
             Self::Link => "link",
             Self::DiskFull => "disk_full",
+            Self::Degraded => "degraded",
             Self::Metadata => "metadata",
         }
     }

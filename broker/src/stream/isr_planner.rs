@@ -13,6 +13,7 @@ use smallvec::SmallVec;
 
 use super::ShrinkReason;
 use super::isr::Isr;
+use crate::metadata::degradation::MIN_COPIES;
 
 /// The members of an ISR that a leader proposes, each with the broker epoch in which it qualified.
 pub(super) type ProposedIsr = Vec<(NodeId, BrokerEpoch)>;
@@ -51,8 +52,6 @@ enum Progress {
 /// How long a member may take to make progress after its link has failed. A link fails after as much silence,
 /// and by now the controller has fenced a node that is dead.
 const LINK_GRACE: Duration = Duration::from_millis(1500);
-/// A failed link never leaves fewer members than this, even if the minimum is 1.
-const MIN_COPIES: usize = 2;
 
 /// The number of samples that are kept of one lag time. A follower that is behind may leave the ISR
 /// too early by the time between two samples.
@@ -90,6 +89,10 @@ pub(super) struct IsrPlanner {
     proposed: Option<PartitionEpoch>,
     /// Whether the leader's disk refused the last records.
     leader_is_full: bool,
+    /// As of the last check of this registration: the replicas that should leave if the ISR can spare them, and those
+    /// that are about to stop.
+    degraded: SmallVec<[NodeId; 2]>,
+    stopping: SmallVec<[NodeId; 2]>,
 }
 
 impl IsrPlanner {
@@ -101,6 +104,8 @@ impl IsrPlanner {
             samples: VecDeque::new(),
             proposed: None,
             leader_is_full: false,
+            degraded: SmallVec::new(),
+            stopping: SmallVec::new(),
         };
         new.commit(replicas);
         new
@@ -129,6 +134,7 @@ impl IsrPlanner {
                     .unwrap_or(new)
             });
         self.followers = followers.collect();
+        self.degraded.clear();
         self.proposed = None;
     }
 
@@ -166,6 +172,22 @@ impl IsrPlanner {
         {
             follower.progress = Progress::LinkFailed(None);
         }
+    }
+
+    pub(super) fn followers_with_failed_link(&self) -> impl Iterator<Item = NodeId> {
+        let has_failed = |it: &&Follower| matches!(it.progress, Progress::LinkFailed(_));
+        self.followers.iter().filter(has_failed).map(|it| it.node)
+    }
+
+    pub(super) fn set_health(
+        &mut self,
+        is_degraded: impl Fn(NodeId) -> bool,
+        is_stopping: impl Fn(NodeId) -> bool,
+    ) {
+        let followers = || self.followers.iter().map(|it| it.node);
+        self.degraded = followers().filter(|it| is_degraded(*it)).collect();
+        let replicas = followers().chain([self.leader]);
+        self.stopping = replicas.filter(|it| is_stopping(*it)).collect();
     }
 
     /// A follower's disk is full, so the follower leaves the ISR at once (rule 16). `flushed_end`
@@ -239,6 +261,14 @@ impl IsrPlanner {
                 .is_some_and(|it| it.full_until.is_none() && it.progress == Progress::Assumed)
     }
 
+    /// Whether an acknowledgement is a reason to check the ISR. Each one of a degraded follower that is not needed would be.
+    pub(super) fn should_join_now(&self, node: NodeId, inputs: IsrInputs<'_>) -> bool {
+        let isr = inputs.isr;
+        let members = isr.replicas().filter(|it| isr.is_member(*it));
+        self.may_join(node, inputs)
+            && !(self.degraded.contains(&node) && self.can_spare(node, members, isr))
+    }
+
     /// The ISR to propose; `None` if it is the current one, or if a proposal is open. `alive`
     /// returns the broker epoch of a node that is not fenced.
     pub(super) fn next_proposal(
@@ -280,6 +310,7 @@ impl IsrPlanner {
             }
         }
         self.remove_unreachable(&mut members, now, isr.minimum());
+        self.remove_degraded(&mut members, isr);
         let has_leader = members.iter().any(|(node, _)| *node == self.leader);
         if has_leader && self.leader_is_full && self.others_have_everything(&members, inputs) {
             members.retain(|(node, _)| *node != self.leader);
@@ -290,15 +321,35 @@ impl IsrPlanner {
     /// Removes the members whose links have failed, if enough others make progress. If too few do, the
     /// fault may well be the leader's.
     fn remove_unreachable(&self, members: &mut ProposedIsr, now: Duration, minimum: usize) {
-        let is_working =
-            |node| (self.follower(node)).is_none_or(|it| it.progress == Progress::Assumed);
-        let working = members.iter().filter(|(node, _)| is_working(*node));
+        let working = members.iter().filter(|(node, _)| self.is_working(*node));
         if working.count() >= minimum.max(MIN_COPIES) {
             members.retain(|(node, _)| {
                 self.follower(*node)
                     .is_none_or(|it| !is_unreachable(it, now))
             });
         }
+    }
+
+    /// Removes the degraded followers without which enough members make progress: first those that would join.
+    fn remove_degraded(&self, members: &mut ProposedIsr, isr: &Isr) {
+        let mut degraded = self.degraded.clone();
+        degraded.sort_by_key(|node| isr.is_member(*node));
+        for node in degraded {
+            if self.can_spare(node, members.iter().map(|it| it.0), isr) {
+                members.retain(|it| it.0 != node);
+            }
+        }
+    }
+
+    /// Whether enough other members make progress, and are not about to leave.
+    fn can_spare(&self, node: NodeId, members: impl Iterator<Item = NodeId>, isr: &Isr) -> bool {
+        let leaves = |it| self.stopping.contains(&it) || (it == self.leader && self.leader_is_full);
+        let others = members.filter(|&it| it != node && self.is_working(it) && !leaves(it));
+        others.count() >= isr.minimum().max(MIN_COPIES)
+    }
+
+    fn is_working(&self, node: NodeId) -> bool {
+        (self.follower(node)).is_none_or(|it| it.progress == Progress::Assumed)
     }
 
     /// Notes why the followers leave that a new proposal lacks.
@@ -313,6 +364,10 @@ impl IsrPlanner {
                 (follower.full_until.is_some(), ShrinkReason::DiskFull),
                 (is_unreachable(follower, now), ShrinkReason::Link),
                 (lags(follower, now, inputs), ShrinkReason::Lag),
+                (
+                    self.degraded.contains(&follower.node),
+                    ShrinkReason::Degraded,
+                ),
             ];
             let reason = reasons.into_iter().find(|it| it.0).map(|it| it.1);
             follower.leaves_for = reason.filter(|_| !members.contains(&follower.node));
@@ -486,6 +541,39 @@ mod tests {
                 .next_proposal(seconds(now), self.inputs(), alive)?;
             Some(proposal.into_iter().map(|(node, _)| node.get()).collect())
         }
+    }
+
+    #[test]
+    fn a_degraded_follower_is_a_member_only_while_the_isr_needs_it() {
+        let mut leader = TestLeader::new(&[0, 1, 2]);
+        leader.tick(0);
+        leader.ack(1, 0);
+        leader.ack(2, 0);
+        let with_degraded = |leader: &mut TestLeader, members: &[i32], degraded: &[i32]| {
+            leader.commit(members);
+            leader
+                .planner
+                .set_health(|it| degraded.contains(&it.get()), |_| false);
+            leader.next_proposal(0)
+        };
+        assert_eq!(
+            with_degraded(&mut leader, &[0, 1, 2], &[1]),
+            Some(vec![0, 2])
+        );
+        assert_eq!(with_degraded(&mut leader, &[0, 2], &[1]), None);
+        assert!(!leader.planner.should_join_now(node(1), leader.inputs()));
+        let planner = &mut leader.planner;
+        planner.set_health(|it| it == node(1), |it| it == node(2));
+        assert!(leader.planner.should_join_now(node(1), leader.inputs()));
+        assert_eq!(leader.next_proposal(0), Some(vec![0, 1, 2]));
+        assert_eq!(with_degraded(&mut leader, &[0, 2], &[1, 2]), None);
+        assert_eq!(
+            with_degraded(&mut leader, &[0, 2], &[]),
+            Some(vec![0, 1, 2])
+        );
+        leader.fail_link(2);
+        assert_eq!(with_degraded(&mut leader, &[0], &[1]), Some(vec![0, 1]));
+        assert_eq!(with_degraded(&mut leader, &[0, 1], &[1]), None);
     }
 
     #[test]

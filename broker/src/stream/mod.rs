@@ -19,6 +19,7 @@ mod isr;
 mod isr_changes;
 mod isr_maintenance;
 mod isr_planner;
+mod link_faults;
 pub mod links;
 mod load_meter;
 mod partition;
@@ -39,6 +40,7 @@ use chronik_base::ids::{LeaderEpoch, PartitionIndex};
 pub use error::PartitionError;
 pub use isr_changes::{IsrCounters, ShrinkReason};
 pub use isr_maintenance::maintain_isrs;
+pub use link_faults::watch_links;
 pub use load_meter::{LoadMeter, LoadReport, LoadSource, ReplicaLoad};
 pub use partition::{
     Acks, AppendReceipt, AppendRequest, LogRecovery, MirrorPosition, Partition, ReadRequest,

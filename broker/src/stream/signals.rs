@@ -1,11 +1,11 @@
 //! Signals from the partitions to the background tasks: this node leads other partitions than
-//! before, or an ISR needs a check.
+//! before, an ISR needs a check, or a link has failed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
-use chronik_base::ids::TopicPartition;
+use chronik_base::ids::{NodeId, TopicPartition};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
@@ -35,6 +35,7 @@ pub(super) struct ReplicaSignals {
     led_partitions_version: watch::Sender<u64>,
     isr_checks: Mutex<BTreeSet<TopicPartition>>,
     isr_check_requested: Notify,
+    failed_links: Mutex<BTreeSet<NodeId>>,
     pub(super) isr_counters: IsrCounters,
     /// This and the next go in the other direction: from the node to all partitions.
     pub(super) version: AppliedVersion,
@@ -47,6 +48,7 @@ impl Default for ReplicaSignals {
             led_partitions_version: watch::Sender::new(0),
             isr_checks: Mutex::default(),
             isr_check_requested: Notify::new(),
+            failed_links: Mutex::default(),
             isr_counters: IsrCounters::default(),
             version: AppliedVersion::default(),
             has_repairs: AtomicBool::default(),
@@ -86,6 +88,15 @@ impl ReplicaSignals {
     /// Waits until a check is requested.
     pub(super) async fn isr_check_requested(&self) {
         self.isr_check_requested.notified().await;
+    }
+
+    pub(super) fn note_failed_link(&self, follower: NodeId) {
+        self.failed_links.lock().insert(follower);
+    }
+
+    /// Takes the followers whose links have failed since the last call.
+    pub(super) fn take_failed_links(&self) -> BTreeSet<NodeId> {
+        std::mem::take(&mut self.failed_links.lock())
     }
 
     /// Takes the partitions for which a check was requested.

@@ -48,12 +48,17 @@ pub fn cluster_metadata(responses: &AdminResponses) -> Option<ClusterMetadata> {
         name: partition_name(&it.topic, it.partition),
         replicas: it.replicas.clone(),
     });
+    let degraded = cluster.nodes.iter().filter_map(|node| {
+        let why = node.degradation.as_ref()?.description.clone();
+        Some((node.id, why))
+    });
     let rebalance = cluster.rebalance.as_ref();
     let running = rebalance.filter(|it| it.state() == RebalanceState::Running);
     Some(ClusterMetadata {
         leader: raft.leader?,
         cluster_version: cluster.cluster_version,
         members,
+        degraded: degraded.collect(),
         stop_grant: cluster.stop.map(|grant| StopGrant {
             node: grant.node,
             obstacle: stop_obstacle(responses.can_stop.as_ref()),

@@ -23,7 +23,10 @@ fn lacking_leaders(state: &ClusterState, condition: impl Fn(&ClusterMember) -> b
     let can_catch_up = |member: &ClusterMember| {
         !member.draining && !member.disk_full && member.adding == 0 && member.offline_replicas == 0
     };
-    let members = state.metadata.iter().flat_map(|it| &it.members);
+    let members = state.metadata.iter().flat_map(|metadata| {
+        let members = metadata.members.iter();
+        members.filter(|(id, _)| !metadata.degraded.contains_key(id))
+    });
     let lacking = members.filter(|(id, member)| {
         member.leaders < member.preferred_leaders
             && can_catch_up(member)

@@ -305,6 +305,8 @@ pub struct ClusterMetadata {
     pub cluster_version: u32,
     /// Registered nodes and members of the Raft group, by id.
     pub members: BTreeMap<i32, ClusterMember>,
+    /// Why nodes are degraded, by id.
+    pub degraded: BTreeMap<i32, String>,
     pub stop_grant: Option<StopGrant>,
     /// Partitions that lack in-sync replicas.
     pub under_replicated: u32,

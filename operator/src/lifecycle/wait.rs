@@ -15,6 +15,10 @@ pub(super) fn await_replicas(metadata: &ClusterMetadata, kind: &'static str) -> 
              TOPIC:PARTITION`",
             count(metadata.offline, "partition")
         )
+    } else if let Some((id, cause)) = metadata.degraded.first_key_value() {
+        format!(
+            ". Node {id} is degraded: {cause}. `chronik cluster maintenance end {id}` lets it rejoin now"
+        )
     } else {
         String::new()
     };

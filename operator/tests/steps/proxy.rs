@@ -193,7 +193,7 @@ fn admin_write(parts: &Parts, body: &Bytes) -> Option<Write> {
     let name = match call {
         // Protobuf omits the node id 0.
         "PrepareStop" | "CancelStop" | "DrainNode" | "CancelDrain" | "RemoveNode"
-        | "PromoteVoter" | "DemoteVoter" => {
+        | "PromoteVoter" | "DemoteVoter" | "SetMaintenance" => {
             format!("{call} {}", node.unwrap_or(0))
         }
         _ => call.to_owned(),

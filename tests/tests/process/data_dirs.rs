@@ -239,6 +239,11 @@ async fn wait_until_offline(cluster: &Cluster, load: &WriteLoad, dir: &Path) {
         it.is_led_by_other_than(0) && !it.in_sync.contains(&0)
     });
     load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
+    // A node whose disk hangs is degraded first, so it has left the ISRs before that.
+    wait_for("the offline replicas in the status", || {
+        let status = cluster.status_from(0)?;
+        (status["nodes"][0]["offline_replicas"] == PARTITIONS).then_some(())
+    });
     let node = &cluster[0];
     assert_eq!(describe(node, dir).error, KAFKA_STORAGE_ERROR);
     assert!(node.metrics().contains(&format!("{OFFLINE_COUNT} 1")));
@@ -247,8 +252,6 @@ async fn wait_until_offline(cluster: &Cluster, load: &WriteLoad, dir: &Path) {
         status == 200 && text.contains(&*dir.to_string_lossy()),
         "{text}"
     );
-    let status = wait_for("the status", || cluster.status_from(0));
-    assert_eq!(status["nodes"][0]["offline_replicas"], PARTITIONS);
     node.create_topic("other", 3, 3);
     node.produce("other", "a\n");
     cluster.wait_until_in_sync(0, "other");

@@ -12,6 +12,8 @@ use chronik_tests::{
     Cluster, NO_REBALANCE_DELAY, Node, NodeBuilder, SeededRng, env_number, wait_until,
 };
 
+use crate::partial_outages::{SHORT_RECOVERY, wait_until_degraded};
+
 const ALL_NODES: [usize; 3] = [0, 1, 2];
 /// Longer than any wait of a test, so that no timeout of a leader or a client ends a stall.
 const NEVER_MS: &str = "300000";
@@ -24,11 +26,12 @@ const ACKS_PER_PARTITION: u64 = 3;
 const STALLED: &str = "the disk has stalled";
 
 /// Three nodes with a volume each, and a load.
-async fn start_cluster(volumes: &[Volume]) -> (Cluster, WriteLoad) {
+async fn start_cluster(volumes: &[Volume], settings: &[(&str, &str)]) -> (Cluster, WriteLoad) {
     let mut cluster = Cluster::build(3, |id, node| {
         node.data_dir(&volumes[id].data_dir())
             .set("replica.lag.time.max.ms", NEVER_MS)
             .set("offsets.topic.num.partitions", "1")
+            .set_all(settings)
     });
     cluster.start_all();
     let options = WriteLoadOptions {
@@ -47,7 +50,7 @@ fn three_volumes() -> Option<Vec<Volume>> {
 }
 
 /// Makes one node the leader of all partitions.
-fn move_leaders_to(cluster: &Cluster, leader: usize) {
+pub(crate) fn move_leaders_to(cluster: &Cluster, leader: usize) {
     let replicas = ALL_NODES.map(|step| (leader + step) % 3);
     let moves: Vec<_> = (0..PARTITIONS)
         .map(|partition| (TOPIC, partition, &replicas[..]))
@@ -73,7 +76,7 @@ fn wait_until_stall_is_reported(node: &Node) {
     });
 }
 
-fn wait_until_clients_are_refused(node: &Node) {
+pub(crate) fn wait_until_clients_are_refused(node: &Node) {
     wait_until("the port for clients to close", || {
         TcpStream::connect(node.bootstrap())
             .is_err_and(|it| it.kind() == ErrorKind::ConnectionRefused)
@@ -101,7 +104,7 @@ async fn writes_resume_with_a_hung_disk(leader: usize, hung: usize) {
     let Some(volumes) = three_volumes() else {
         return;
     };
-    let (cluster, load) = start_cluster(&volumes).await;
+    let (cluster, load) = start_cluster(&volumes, &[SHORT_RECOVERY]).await;
     let controller = cluster.raft_leader(&ALL_NODES);
     let [leader, hung, healthy] = [leader, hung, hung + 1].map(|step| (controller + step) % 3);
     move_leaders_to(&cluster, leader);
@@ -146,7 +149,7 @@ async fn a_node_whose_disk_hangs_gives_up_after_sigterm() {
     let Some(volumes) = three_volumes() else {
         return;
     };
-    let (mut cluster, load) = start_cluster(&volumes).await;
+    let (mut cluster, load) = start_cluster(&volumes, &[SHORT_RECOVERY]).await;
     let hang = volumes[1].hang();
     wait_until("the node to send its clients away", || {
         let lines = cluster[1].log_lines_containing("closing all client connections");
@@ -164,11 +167,11 @@ async fn a_node_whose_disk_hangs_gives_up_after_sigterm() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_slow_disk_and_a_stall_of_all_disks_move_no_leader() {
+async fn without_health_checks_a_slow_disk_and_a_stall_of_all_disks_move_no_leader() {
     let Some(volumes) = three_volumes() else {
         return;
     };
-    let (cluster, load) = start_cluster(&volumes).await;
+    let (cluster, load) = start_cluster(&volumes, &[("chronik.health.enable", "false")]).await;
     let leaders = || {
         let partitions = cluster.wait_until_in_sync(0, TOPIC);
         partitions.iter().map(|it| it.leader).collect::<Vec<_>>()
@@ -194,6 +197,25 @@ async fn a_slow_disk_and_a_stall_of_all_disks_move_no_leader() {
     cluster.nodes().for_each(wait_until_ready);
     load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
     assert_eq!((leaders(), fencings()), before);
+    load.stop_and_verify(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_write_waits_for_a_slow_disk_although_its_node_leads_and_is_the_controller() {
+    let Some(volumes) = three_volumes() else {
+        return;
+    };
+    let (cluster, load) = start_cluster(&volumes, &[SHORT_RECOVERY]).await;
+    let sick = cluster.raft_leader(&ALL_NODES);
+    move_leaders_to(&cluster, sick);
+    let slow = volumes[sick].slow_down(Duration::from_secs(1));
+    wait_until_degraded(&cluster, sick, "its syncs take");
+    cluster.raft_leader(&[(sick + 1) % 3, (sick + 2) % 3]);
+    load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
+    drop(slow);
+    cluster.wait_until_in_sync(sick, TOPIC);
+    move_leaders_to(&cluster, sick);
+    load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
     load.stop_and_verify(&cluster).await;
 }
 

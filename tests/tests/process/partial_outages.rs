@@ -1,14 +1,35 @@
-//! A part of the network fails, while all nodes stay alive: one link, the replication port, or DNS.
+//! A part of the network fails, while all nodes stay alive: one link, the replication port, or DNS. Or a
+//! node comes and goes.
 
 use std::time::{Duration, Instant};
 
 use chronik_tests::name_server::NameServer;
 use chronik_tests::network::Network;
-use chronik_tests::write_load::{ACKS_PER_PARTITION, TOPIC, WriteLoad};
+use chronik_tests::write_load::{ACKS_PER_PARTITION, TOPIC, WriteLoad, WriteLoadOptions};
 use chronik_tests::{Cluster, wait_for, wait_until};
 use tokio::task::block_in_place;
 
+use crate::disks::{move_leaders_to, wait_until_clients_are_refused};
 use crate::partitions::{start_cluster, wait_until_recovered};
+
+pub(crate) const SHORT_RECOVERY: (&str, &str) = ("chronik.health.recovery.ms", "1000");
+/// No follower lags within a test.
+const NO_LAG: (&str, &str) = ("replica.lag.time.max.ms", "3600000");
+
+/// Waits until the status names the node and the cause, and no partition of the load waits for the node.
+pub(crate) fn wait_until_degraded(cluster: &Cluster, node: usize, cause: &str) {
+    let other = (node + 1) % 3;
+    block_in_place(|| {
+        wait_for("the cause in the status", || {
+            let status = cluster.status_from(other)?;
+            let description = status["nodes"][node]["degradation"]["description"].as_str()?;
+            description.starts_with(cause).then_some(())
+        });
+        cluster.wait_for_partitions(other, TOPIC, "ISRs without the node", |it| {
+            it.is_led_by_other_than(node) && !it.in_sync.contains(&node)
+        });
+    });
+}
 
 fn port(address: &str) -> &str {
     address.rsplit_once(':').expect("it has a port").1
@@ -38,8 +59,7 @@ async fn writes_go_on_without_a_follower_that_its_leader_cannot_reach() {
     let Some(network) = Network::new(3) else {
         return;
     };
-    // The follower does not lag within this test.
-    let mut cluster = start_cluster(&network, &[("replica.lag.time.max.ms", "3600000")]);
+    let mut cluster = start_cluster(&network, &[NO_LAG]);
     let load = WriteLoad::start(&cluster).await;
     load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
     let leader = block_in_place(|| cluster.wait_until_in_sync(0, TOPIC)[0].leader);
@@ -57,6 +77,127 @@ async fn writes_go_on_without_a_follower_that_its_leader_cannot_reach() {
     set_link_broken(&network, &cluster, link, false);
     wait_until_recovered(&cluster);
     assert!(counter(&cluster, leader, "isrexpands_total") > 0.0);
+    load.stop_and_verify(&cluster).await;
+    block_in_place(|| cluster.stop_and_compare_replicas(TOPIC));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_reaches_no_follower_is_replaced() {
+    let Some(network) = Network::new(3) else {
+        return;
+    };
+    let mut cluster = start_cluster(&network, &[NO_LAG, SHORT_RECOVERY]);
+    let load = WriteLoad::start(&cluster).await;
+    load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
+    block_in_place(|| move_leaders_to(&cluster, 1));
+    let set_blocked = |is_blocked| {
+        for link in [(1, 0), (1, 2), (0, 1), (2, 1)] {
+            set_link_broken(&network, &cluster, link, is_blocked);
+        }
+    };
+    set_blocked(true);
+    wait_until_degraded(&cluster, 1, "replication fails between it and nodes 0, 2");
+    load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
+    set_blocked(false);
+    wait_until_recovered(&cluster);
+    load.stop_and_verify(&cluster).await;
+    block_in_place(|| cluster.stop_and_compare_replicas(TOPIC));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_without_a_controller_sends_its_clients_away() {
+    let Some(network) = Network::new(3) else {
+        return;
+    };
+    let mut cluster = start_cluster(&network, &[SHORT_RECOVERY]);
+    let load = WriteLoad::start(&cluster).await;
+    for (cuts_all_links, reason) in [(false, "is fenced"), (true, "is cut off")] {
+        load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
+        let controller = block_in_place(|| cluster.raft_leader(&[0, 1, 2]));
+        let sick = (controller + 1 + usize::from(cuts_all_links)) % 3;
+        if cuts_all_links {
+            network.disconnect_from_hosts(sick);
+        } else {
+            network.disconnect(sick, controller);
+        }
+        block_in_place(|| {
+            wait_until("the node to be not ready", || {
+                let (status, text) = cluster[sick].http("GET", "/readyz", "");
+                status == 503 && text.contains(reason)
+            });
+            wait_until_clients_are_refused(&cluster[sick]);
+        });
+        load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
+        network.reconnect_all(sick);
+        wait_until_recovered(&cluster);
+        assert_eq!(cluster[sick].http("GET", "/readyz", "").0, 200);
+    }
+    load.stop_and_verify(&cluster).await;
+    block_in_place(|| cluster.stop_and_compare_replicas(TOPIC));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_comes_and_goes_is_kept_out_of_the_isrs() {
+    let Some(network) = Network::new(3) else {
+        return;
+    };
+    let mut cluster = start_cluster(&network, &[("chronik.health.recovery.ms", "3600000")]);
+    let options = WriteLoadOptions {
+        pause: Duration::from_millis(20),
+        ..WriteLoadOptions::default()
+    };
+    let load = WriteLoad::start_with(&cluster, options).await;
+    let controller = block_in_place(|| cluster.raft_leader(&[0, 1, 2]));
+    let sick = (controller + 1) % 3;
+    let node_status = || Some(cluster.status_from(controller)?["nodes"][sick].clone());
+    // A busy machine can make the other node late too, and then the controller takes longer to be sure.
+    block_in_place(|| {
+        wait_until("the node to be degraded", || {
+            for is_fenced in [true, false] {
+                if is_fenced {
+                    network.disconnect_from_hosts(sick);
+                } else {
+                    network.reconnect_all(sick);
+                }
+                wait_until("the controller to notice", || {
+                    node_status().is_some_and(|it| it["fenced"] == is_fenced)
+                });
+            }
+            node_status().is_some_and(|it| it["degradation"].is_object())
+        });
+    });
+    wait_until_degraded(&cluster, sick, "it has lost contact with the controller");
+    load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
+    let id = sick.to_string();
+    block_in_place(|| (cluster.administer(&["maintenance", "end", &id])).expect_success());
+    wait_until_recovered(&cluster);
+    load.stop_and_verify(&cluster).await;
+    block_in_place(|| cluster.stop_and_compare_replicas(TOPIC));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_in_maintenance_stays_out_after_a_restart_and_steps_in_for_one_that_fails() {
+    let mut cluster = Cluster::start(3, &[]);
+    let load = WriteLoad::start(&cluster).await;
+    load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
+    wait_until_recovered(&cluster);
+    block_in_place(|| {
+        (cluster.administer(&["maintenance", "begin", "2"])).expect_success();
+        cluster.restart(2);
+    });
+    load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
+    wait_until_degraded(&cluster, 2, "it is in maintenance");
+    block_in_place(|| {
+        cluster[1].kill();
+        cluster.wait_for_partitions(0, TOPIC, "the node to step in", |it| {
+            it.in_sync.len() == 2 && it.in_sync.contains(&2)
+        });
+    });
+    load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
+    block_in_place(|| cluster[1].start());
+    wait_until_degraded(&cluster, 2, "it is in maintenance");
+    block_in_place(|| (cluster.administer(&["maintenance", "end", "2"])).expect_success());
+    wait_until_recovered(&cluster);
     load.stop_and_verify(&cluster).await;
     block_in_place(|| cluster.stop_and_compare_replicas(TOPIC));
 }

@@ -8,6 +8,7 @@ mod discover;
 mod drain;
 mod elect;
 mod failover;
+mod maintenance;
 mod nodes;
 mod object_storage;
 mod reassign;
@@ -68,6 +69,9 @@ enum ClusterCommand {
     /// Check whether a node can be stopped now, or should wait for other replicas or voters (exit
     /// code 1); partitions without another replica become unavailable in any case, and are listed
     CanStop(nodes::NodeArgs),
+    /// Keep clients from waiting for a node while you work on it, without moving its replicas
+    #[command(subcommand)]
+    Maintenance(maintenance::MaintenanceCommand),
     /// List, start, cancel or throttle replica moves
     Reassign(reassign::ReassignArgs),
     /// Move leadership back to the preferred leaders, or force an unclean election
@@ -122,6 +126,7 @@ pub(super) async fn run(args: ClusterArgs, global: &GlobalArgs) -> Result<(), Fa
         ClusterCommand::Rebalance(args) => rebalance::run(&args, &connection, global).await,
         ClusterCommand::Remove(args) => nodes::remove(args, &connection, out).await,
         ClusterCommand::CanStop(args) => nodes::can_stop(args, &connection, out).await,
+        ClusterCommand::Maintenance(command) => maintenance::run(command, &connection, out).await,
         ClusterCommand::Reassign(args) => reassign::run(args, &connection, out).await,
         ClusterCommand::Elect(args) => elect::run(&args, &connection, out).await,
         ClusterCommand::Scrub(args) => scrub::run(&args, &connection, out).await,

@@ -39,12 +39,19 @@ pub(super) struct NodeRow {
     draining: bool,
     stopping: bool,
     pub(super) disk_full: bool,
+    degradation: Option<DegradationRow>,
     role: &'static str,
     leaders: u32,
     replicas: u32,
     out_of_sync: u32,
     pub(super) offline_replicas: u32,
     version: String,
+}
+
+#[derive(Debug, Serialize)]
+struct DegradationRow {
+    cause: String,
+    description: String,
 }
 
 impl From<Node> for NodeRow {
@@ -59,6 +66,10 @@ impl From<Node> for NodeRow {
             draining: node.draining,
             stopping: node.stopping,
             disk_full: node.disk_full,
+            degradation: node.degradation.map(|it| DegradationRow {
+                cause: it.cause,
+                description: it.description,
+            }),
             role,
             leaders: node.leaders,
             replicas: node.replicas,
@@ -70,6 +81,12 @@ impl From<Node> for NodeRow {
 }
 
 impl NodeRow {
+    /// Says why the node is degraded, if it is.
+    pub(super) fn degradation_line(&self) -> Option<String> {
+        let why = &self.degradation.as_ref()?.description;
+        Some(format!("node {} is degraded: {why}", self.node))
+    }
+
     fn state(&self) -> &'static str {
         match self {
             Self { fenced: true, .. } => "fenced",
@@ -81,6 +98,14 @@ impl NodeRow {
             Self {
                 disk_full: true, ..
             } => "disk full",
+            Self {
+                degradation: Some(it),
+                ..
+            } if it.cause == "maintenance" => "maintenance",
+            Self {
+                degradation: Some(_),
+                ..
+            } => "degraded",
             Self { draining: true, .. } => "draining",
             _ => "active",
         }

@@ -237,6 +237,7 @@ fn to_text(status: &ClusterStatus) -> String {
             node.node
         )
     }));
+    lines.extend(status.nodes.iter().filter_map(NodeRow::degradation_line));
     lines.extend(status.doubted_clocks.iter().map(ClockRow::line));
     lines.extend(
         status
@@ -385,8 +386,8 @@ fn partition_summary(status: &ClusterStatus) -> Option<String> {
 mod tests {
     use super::*;
     use chronik_server::admin::proto::{
-        Drain, DrainState, Node, OperatorLease, RaftGroup, RaftMember, RaftProgress, RaftRole,
-        StopGrant,
+        Degradation, Drain, DrainState, Node, OperatorLease, RaftGroup, RaftMember, RaftProgress,
+        RaftRole, StopGrant,
     };
 
     fn answer() -> DescribeClusterResponse {
@@ -486,6 +487,27 @@ mod tests {
              0     leader           -       -\n\
              1     voter            10      12 ms ago\n"
         );
+    }
+
+    #[test]
+    fn a_degraded_node_is_named_with_its_cause_and_fenced_wins_in_the_table() {
+        for (cause, state) in [("slow_disk", "degraded"), ("maintenance", "maintenance")] {
+            let mut answer = answer();
+            for node in &mut answer.nodes {
+                node.degradation = Some(Degradation {
+                    cause: cause.to_owned(),
+                    description: "why".to_owned(),
+                });
+            }
+            let status = healthy(answer);
+            let shown = to_text(&status);
+            assert_eq!(shown.lines().nth(2), Some("node 0 is degraded: why"));
+            let table = nodes_table(&status.nodes);
+            let states = table.lines().filter_map(|it| it.split_whitespace().nth(3));
+            assert_eq!(states.collect::<Vec<_>>(), ["STATE", state, "fenced"]);
+            let json = serde_json::to_value(&status).expect("it is JSON");
+            assert_eq!(json["nodes"][0]["degradation"]["cause"], cause);
+        }
     }
 
     #[test]

@@ -303,6 +303,7 @@ fn build_config(
         authorizer,
         durability: setting(&settings, "chronik.durability", parse::durability)?,
         disk_stall_timeout: setting(&settings, "chronik.disk.stall.timeout.ms", parse::timeout)?,
+        health_recovery_time: setting(&settings, "chronik.health.recovery.ms", parse::timeout)?,
         scrub_interval: setting(&settings, "chronik.scrub.interval.ms", parse::timeout)?,
         scrub_bytes_per_second: setting(
             &settings,

@@ -77,6 +77,29 @@ pub struct Node {
     pub in_sync_replicas: u32,
     pub leaders: u32,
     pub drain: Option<Drain>,
+    #[serde(default)]
+    pub degradation: Option<Degradation>,
+}
+
+impl Node {
+    pub(crate) fn is_in_maintenance(&self) -> bool {
+        matches!(&self.degradation, Some(it) if it.is_maintenance)
+    }
+
+    /// Why the controller has marked it as degraded, if it has.
+    pub(crate) fn degraded_because(&self) -> Option<&str> {
+        let degradation = self.degradation.as_ref()?;
+        (!degradation.is_maintenance).then_some(degradation.description.as_str())
+    }
+}
+
+/// Why a node leads only what no other replica can, and is only in the ISRs that need it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Degradation {
+    /// Whether an administrator has asked for it.
+    pub is_maintenance: bool,
+    /// Continues "node 2 is degraded: ".
+    pub description: String,
 }
 
 /// A drain. It is complete when the node has no replicas.

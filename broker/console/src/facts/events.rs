@@ -36,6 +36,7 @@ pub enum EventKind {
     NodeUnfenced,
     NodeStopping,
     NodeRemoved,
+    Degradation,
     ReplicasOffline,
     IsrShrunk,
     IsrExpanded,

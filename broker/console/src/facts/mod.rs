@@ -19,8 +19,8 @@ use serde::{Deserialize, Serialize};
 pub use self::backups::{BackupState, Backups};
 pub use self::clients::{Client, ClientTopic, Refusal, RefusalKind};
 pub use self::cluster::{
-    Cluster, Damage, Disk, DiskState, Drain, Node, NodeStatus, PartitionCounts, RaftRole,
-    Reassignment,
+    Cluster, Damage, Degradation, Disk, DiskState, Drain, Node, NodeStatus, PartitionCounts,
+    RaftRole, Reassignment,
 };
 pub use self::events::{Event, EventKind, LeaderChange, Severity};
 pub use self::groups::{GroupLag, PartitionLag, Position, TopicLag};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use crate::components::Level;
-use crate::facts::{Cluster, DiskState, NodeStatus};
+use crate::facts::{Cluster, DiskState, Node, NodeStatus};
 use crate::format::count;
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -39,7 +39,7 @@ impl Health {
 }
 
 fn cause(cluster: &Cluster, statuses: &BTreeMap<i32, NodeStatus>) -> Option<(Level, String)> {
-    let nodes = |is_meant: &dyn Fn(&crate::facts::Node) -> bool, one: &str, several: &str| {
+    let nodes = |is_meant: &dyn Fn(&Node) -> bool, one: &str, several: &str| {
         let ids: Vec<_> = cluster
             .nodes
             .iter()
@@ -66,6 +66,13 @@ fn cause(cluster: &Cluster, statuses: &BTreeMap<i32, NodeStatus>) -> Option<(Lev
             format!("a disk of node {} {problem}", status.node),
         ))
     };
+    let degraded = |node: &Node| {
+        let why = node.degraded_because()?;
+        Some((
+            Level::Warning,
+            format!("node {} is degraded: {why}", node.id),
+        ))
+    };
     nodes(&|it| it.fenced, "is down", "are down")
         .or_else(|| {
             nodes(
@@ -75,6 +82,14 @@ fn cause(cluster: &Cluster, statuses: &BTreeMap<i32, NodeStatus>) -> Option<(Lev
             )
         })
         .or_else(|| statuses.values().find_map(disk))
+        .or_else(|| cluster.nodes.iter().find_map(degraded))
+        .or_else(|| {
+            nodes(
+                &Node::is_in_maintenance,
+                "is in maintenance",
+                "are in maintenance",
+            )
+        })
 }
 
 fn effect(cluster: &Cluster) -> Option<(Level, String)> {
@@ -117,7 +132,7 @@ fn effect(cluster: &Cluster) -> Option<(Level, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::facts::{Node, PartitionCounts};
+    use crate::facts::{Degradation, PartitionCounts, RaftRole, Traffic};
 
     #[test]
     fn the_sentence_has_the_cause_and_the_worst_effect() {
@@ -161,5 +176,39 @@ mod tests {
             health(&cluster).1,
             "Nodes 1 and 2 do not answer; the cluster has no controller"
         );
+    }
+
+    #[test]
+    fn a_degraded_node_is_named_before_one_in_maintenance() {
+        let node = |id, is_maintenance| Node {
+            id,
+            degradation: Some(Degradation {
+                is_maintenance,
+                description: "its disk is slow".to_owned(),
+            }),
+            ..Node::default()
+        };
+        let status = |node| NodeStatus {
+            node,
+            started_at_ms: 0,
+            raft_role: RaftRole::Follower,
+            raft_term: 1,
+            raft_applied: 1,
+            disks: Vec::new(),
+            size_bytes: 0,
+            connections: 0,
+            traffic: Traffic::default(),
+            produce_p99_ms: None,
+        };
+        let statuses = BTreeMap::from([(1, status(1)), (2, status(2))]);
+        let mut cluster = Cluster {
+            controller: Some(1),
+            nodes: vec![node(1, true), node(2, false)],
+            ..Cluster::default()
+        };
+        let summary = |cluster: &Cluster| Health::new(cluster, &statuses).summary;
+        assert_eq!(summary(&cluster), "Node 2 is degraded: its disk is slow");
+        cluster.nodes[1].degradation = None;
+        assert_eq!(summary(&cluster), "Node 1 is in maintenance");
     }
 }

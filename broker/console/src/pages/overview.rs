@@ -274,6 +274,8 @@ pub(super) fn node_state(node: &Node, has_answered: bool) -> Markup {
         _ if node.fenced => state(Level::Bad, "Down"),
         _ if node.stopping => state(Level::Warning, "Stopping"),
         _ if !has_answered => state(Level::Warning, "Silent"),
+        _ if node.is_in_maintenance() => state(Level::Info, "Maintenance"),
+        _ if node.degradation.is_some() => state(Level::Warning, "Degraded"),
         Some(_) if node.replicas == 0 => state(Level::Idle, "Drained"),
         Some(_) => state(Level::Info, "Draining"),
         None if node.in_sync_replicas < node.replicas => state(Level::Warning, "Catching up"),

@@ -167,6 +167,7 @@ impl Replication {
                     td { (node_link(node.id)) }
                     td {
                         (node_state(node, missing.iter().all(|it| it.node != node.id)))
+                        @if let Some(why) = node.degraded_because() { span.muted { " " (why) } }
                         @if let Some(drain) = node.drain {
                             span.tag {
                                 (drain.initial_replicas.saturating_sub(node.replicas)) " of "

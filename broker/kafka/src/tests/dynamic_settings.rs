@@ -19,8 +19,9 @@ fn applied(layers: &ConfigLayers) -> String {
         ConnectionLimits::from_settings(&broker),
         // Read for each batch that begins a transaction. `transactions.rs` tests its effect.
         broker.transaction_partition_verification_enable,
-        // Read from the newest metadata for each request, download or upload.
+        // Read from the newest metadata for each request, heartbeat, download or upload.
         (
+            broker.chronik_health_enable,
             broker.chronik_mirror_throttled_rate,
             broker.chronik_schema_registry_enable,
             broker.remote_fetch_max_wait_ms,

@@ -97,6 +97,10 @@ pub fn nodes(image: &Image, leader: Option<NodeId>, full_disks: &FullDisks) -> V
             offline_replicas: count.offline,
             disk_full: full_disks.contains(&node.id),
             supported_cluster_version: node.newest_version.get(),
+            degradation: image.degradation(node.id).map(|it| proto::Degradation {
+                cause: it.name().to_owned(),
+                description: it.to_string(),
+            }),
         }
     };
     image.nodes().map(node).collect()

@@ -12,6 +12,7 @@
 //!   Most of this is pure functions of a metadata image.
 //! - [`partition_requests`] turns requests about partitions into metadata commands, [`configs`]
 //!   those about settings. `members` changes the Raft group, [`stops`] lets nodes stop.
+//!   `maintenance` begins and ends the maintenance of a node.
 //! - `topics`, `users` and [`acls`] change topics, passwords, quotas and ACLs. [`replica_plan`] plans
 //!   another replication factor.
 //! - `kafka_requests` passes requests that describe topics and groups on to Kafka's APIs.
@@ -33,6 +34,7 @@ mod drain_watch;
 pub mod health;
 mod kafka_requests;
 mod load_reports;
+mod maintenance;
 mod members;
 pub mod nodes;
 mod object_storage;

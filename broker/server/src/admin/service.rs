@@ -449,6 +449,13 @@ impl Admin for AdminService {
         answer(proto::CancelStopResponse {})
     }
 
+    async fn set_maintenance(
+        &self,
+        request: Request<proto::SetMaintenanceRequest>,
+    ) -> RpcResult<proto::SetMaintenanceResponse> {
+        answer(self.switch_maintenance(request.into_inner()).await?)
+    }
+
     async fn describe_configs(
         &self,
         _request: Request<proto::DescribeConfigsRequest>,

@@ -77,6 +77,8 @@ pub(crate) struct BackendOptions {
     /// Must have diagnostics.
     pub(crate) broker: Arc<Broker>,
     pub(crate) raft: Arc<RaftNode>,
+    /// Says whether the disk with the metadata has stalled.
+    pub(crate) is_disk_stalled: Box<dyn Fn() -> bool + Send + Sync>,
     pub(crate) admin: AdminService,
     pub(crate) mirroring: Arc<Mirroring>,
     pub(crate) network: Arc<dyn Network>,
@@ -90,6 +92,7 @@ pub(crate) struct NodeBackend {
     this: Weak<Self>,
     broker: Arc<Broker>,
     raft: Arc<RaftNode>,
+    is_disk_stalled: Box<dyn Fn() -> bool + Send + Sync>,
     admin: AdminService,
     mirroring: Arc<Mirroring>,
     diagnostics: Arc<Diagnostics>,
@@ -116,6 +119,7 @@ impl NodeBackend {
         let BackendOptions {
             broker,
             raft,
+            is_disk_stalled,
             admin,
             mirroring,
             network,
@@ -147,6 +151,7 @@ impl NodeBackend {
             timeline,
             broker,
             raft,
+            is_disk_stalled,
             admin,
             mirroring,
             diagnostics,

@@ -20,7 +20,7 @@ use metrics::{ExpositionFormat, NodeMetrics};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use crate::node::DiskWatchdog;
+use crate::node::Withdrawal;
 
 /// Far more than a log filter needs.
 const MAX_BODY_BYTES: usize = 16 << 10;
@@ -62,7 +62,7 @@ pub struct HttpState {
     /// Empty while the node starts.
     pub metrics: Arc<OnceLock<NodeMetrics>>,
     /// Empty while the node starts.
-    pub disk: Arc<OnceLock<Arc<DiskWatchdog>>>,
+    pub withdrawal: Arc<OnceLock<Arc<Withdrawal>>>,
     /// Empty while the node starts.
     pub logs: Arc<OnceLock<Arc<LogDirs>>>,
     pub log_level: LogLevelHandle,
@@ -99,7 +99,7 @@ fn router(state: HttpState) -> Router {
 
 async fn get_readiness(State(state): State<HttpState>) -> Response {
     match state.readiness.get() {
-        BrokerState::Ready => match state.disk.get().and_then(|disk| disk.problem()) {
+        BrokerState::Ready => match state.withdrawal.get().and_then(|it| it.problem()) {
             None => ready_text(state.logs.get()).into_response(),
             Some(problem) => (StatusCode::SERVICE_UNAVAILABLE, problem + "\n").into_response(),
         },

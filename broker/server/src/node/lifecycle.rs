@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use chronik_base::ids::BrokerEpoch;
 use chronik_config::{HostPort, Settings};
-use chronik_core::log::LogDirs;
 use chronik_core::metadata::controller::{
-    self, ControllerOptions, ControllerService, LeaveError, LocalDisk, RegisterError,
+    self, ControllerOptions, ControllerService, LeaveError, RegisterError,
     register_with_directories,
 };
 use chronik_core::metadata::{
-    Capability, ClusterVersion, DirectoryReport, DiskState, Endpoint, Heartbeat, HeartbeatReply,
+    Capability, ClusterVersion, DirectoryReport, Endpoint, Heartbeat, HeartbeatReply,
     HeartbeatSink, Membership as _, MetadataPlane as _, Node, ProposeError,
 };
 use chronik_core::raft::{ProbeDialler, RaftNode};
@@ -22,9 +21,10 @@ use chronik_kafka::common::configs::initial_settings;
 use tokio_util::sync::CancellationToken;
 
 use super::addresses::AdvertisedAddresses;
+use super::health::NodeHealth;
 use super::storage::Storage;
 use super::tasks::TaskResult;
-use super::{DiskWatchdog, METADATA_PLANE_ENDED, NodeError, failed, refused, upgrade};
+use super::{METADATA_PLANE_ENDED, NodeError, failed, refused, upgrade};
 use crate::clock::{NodeClock, TimedHeartbeats};
 use crate::datadir::DataDir;
 
@@ -46,7 +46,10 @@ impl HeartbeatSink for WeakSink {
     fn heartbeat(&self, heartbeat: &Heartbeat) -> HeartbeatReply {
         match self.0.upgrade() {
             Some(controller) => controller.heartbeat(heartbeat),
-            None => HeartbeatReply::NotLeader { leader: None },
+            None => HeartbeatReply::NotLeader {
+                leader: None,
+                fenced: false,
+            },
         }
     }
 }
@@ -150,36 +153,15 @@ async fn store_initial_settings(raft: &RaftNode, settings: &Settings) -> Result<
     Ok(())
 }
 
-/// What this node knows about its disks.
-pub(super) struct NodeDisk {
-    pub(super) logs: Arc<LogDirs>,
-    /// Of the disk with the metadata.
-    pub(super) watchdog: Arc<DiskWatchdog>,
-}
-
-impl LocalDisk for NodeDisk {
-    fn is_full(&self) -> bool {
-        self.logs.is_full()
-    }
-
-    fn state(&self) -> DiskState {
-        self.watchdog.state()
-    }
-
-    fn set_fenced(&self, is_fenced: bool) {
-        self.watchdog.set_fenced(is_fenced);
-    }
-}
-
 /// Sends heartbeats. Fails if the registration ends, because another process has registered with
 /// the same node id or the node was removed.
 pub(super) async fn send_heartbeats(
     raft: Arc<RaftNode>,
     clock: Arc<NodeClock>,
-    node: Node,
-    epoch: BrokerEpoch,
+    prober: Arc<ProbeDialler>,
+    (node, epoch): (Node, BrokerEpoch),
     options: ControllerOptions,
-    disk: NodeDisk,
+    health: Arc<NodeHealth>,
     stop: CancellationToken,
 ) -> TaskResult {
     // The Raft node is both the metadata plane and the connection for the heartbeats.
@@ -188,7 +170,8 @@ pub(super) async fn send_heartbeats(
         plane: raft.clone(),
         clock,
     });
-    let heartbeats = controller::send_heartbeats(raft, link, &node, epoch, &options, &disk);
+    let heartbeats =
+        controller::send_heartbeats(raft, link, &*prober, (&node, epoch), &options, &*health);
     stop.run_until_cancelled(heartbeats)
         .await
         .map_or(Ok(()), |superseded| Err(superseded.into()))

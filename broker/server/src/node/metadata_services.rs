@@ -97,6 +97,8 @@ pub(super) fn controller_options(settings: &Settings) -> ControllerOptions {
             .auto_leader_rebalance_enable
             .then(|| Duration::from_secs(interval)),
         unclean_leader_election: config.unclean_leader_election_enable,
+        health_enable: config.chronik_health_enable,
+        recovery_time: settings.config().health_recovery_time,
         ..ControllerOptions::default()
     }
 }

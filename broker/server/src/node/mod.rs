@@ -14,6 +14,7 @@
 //!   background work.
 //! - `rack` finds out in which rack the node is.
 //! - `lifecycle` registers the node, sends heartbeats, and hands over its duties at shutdown.
+//! - `health` gives the heartbeats the state of the disks and links, and `withdrawal` sends clients away.
 //! - `upgrade` raises the cluster version of a standalone node, and the format of the data directory.
 //! - `endpoints` publishes the addresses of its listeners.
 //! - `remote` starts the uploads to the object store, and `backups` the backups.
@@ -27,6 +28,7 @@ mod backups;
 mod disk_watchdog;
 mod endpoints;
 mod grpc;
+mod health;
 mod lifecycle;
 mod maintenance;
 mod metadata_services;
@@ -43,6 +45,7 @@ pub(crate) mod tasks;
 mod tests;
 mod timekeeping;
 mod upgrade;
+mod withdrawal;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -91,6 +94,7 @@ pub use storage::wal_options;
 use tasks::{TaskGroup, TaskResult};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
+pub use withdrawal::Withdrawal;
 
 use crate::admin::{AdminService, ObjectStorage};
 use crate::clock::NodeClock;
@@ -163,6 +167,7 @@ pub struct Planes {
     prober: Arc<ProbeDialler>,
     /// Of the disk with the metadata.
     pub disk: Arc<DiskWatchdog>,
+    pub withdrawal: Arc<Withdrawal>,
     pub logs: Arc<LogDirs>,
     storage: Storage,
     pub partitions: Arc<ReplicaManager>,
@@ -290,18 +295,24 @@ impl Planes {
         )
         .await
         .map_err(|error| actual_reason(error, &mut fatal_errors))?;
+        let (withdrawal, link_metrics) = (Withdrawal::new(disk.clone()), LinkMetrics::default());
+        let health = Arc::new(health::NodeHealth {
+            logs: logs.clone(),
+            disk: disk.clone(),
+            further_disks: storage.watchdogs.clone(),
+            link_metrics: link_metrics.clone(),
+            link_faults: parking_lot::Mutex::default(),
+            withdrawal: withdrawal.clone(),
+        });
         let mut registration_tasks = TaskGroup::new();
         registration_tasks.spawn("send heartbeats to the controller", |stop| {
             lifecycle::send_heartbeats(
                 raft.clone(),
                 clock.clone(),
-                registration,
-                epoch,
+                prober.clone(),
+                (registration, epoch),
                 controller_options(&settings),
-                lifecycle::NodeDisk {
-                    logs: logs.clone(),
-                    watchdog: disk.clone(),
-                },
+                health.clone(),
                 stop,
             )
         });
@@ -359,7 +370,6 @@ impl Planes {
             Ok(())
         });
         let mut link_tasks = TaskGroup::new();
-        let link_metrics = LinkMetrics::default();
         let replication = replication::ReplicationServices {
             io: &io,
             local_node: &local_node,
@@ -372,6 +382,7 @@ impl Planes {
             store: remote.as_ref().map(|it| it.reader.clone()),
         };
         replication.start(wal_listener, &mut link_tasks);
+        health.spawn(raft.clone(), partitions.clone(), &mut link_tasks);
         let load_buffers = settings.config().pool_sizes().coordinator_load_threads;
         let context = CoordinatorContext {
             node: local_node.node,
@@ -421,6 +432,7 @@ impl Planes {
             admin,
             prober,
             disk,
+            withdrawal,
             logs,
             storage,
             partitions,
@@ -475,7 +487,7 @@ impl Planes {
             forwarder: Some(Arc::new(MirrorForwarder(
                 self.mirroring.forwarder().clone(),
             ))),
-            withdrawn: self.disk.withdrawn(),
+            withdrawn: self.withdrawal.subscribe(),
             audit: AuditLog::default(),
             diagnostics: has_console.then(|| Diagnostics::new(self.clock.clone())),
             fetch_sessions: Arc::new(FetchSessionCache::new(slots)),
@@ -497,8 +509,10 @@ impl Planes {
         metrics: Arc<ListenerMetrics>,
         runtime: tokio::runtime::Handle,
     ) -> Arc<NodeBackend> {
+        let disk = self.disk.clone();
         let backend = NodeBackend::new(BackendOptions {
             broker: broker.clone(),
+            is_disk_stalled: Box::new(move || disk.state().keeps_fenced()),
             raft: self.raft.clone(),
             admin: self.admin.clone(),
             mirroring: self.mirroring.clone(),

@@ -27,7 +27,6 @@ use chronik_base::io::rng::Rng;
 use chronik_base::io::signals::StopSignals;
 use chronik_base::logging::LogLevelHandle;
 use chronik_config::{NodeConfig, Settings};
-use chronik_core::metadata::DiskState;
 use chronik_core::raft::{self, RaftRunMode};
 use chronik_core::wal;
 use chronik_kafka::Broker;
@@ -96,15 +95,13 @@ pub async fn run(config: NodeConfig, log_level: LogLevelHandle) -> Result<(), No
 
 /// Stops the node in order, or gives up.
 async fn stop(server: Server, signals: &mut StopSignals) -> Result<(), NodeError> {
-    let disk = server.planes.disk.clone();
-    let mut withdrawn = disk.withdrawn();
+    let withdrawal = server.planes.withdrawal.clone();
     let stop_clients = server.kafka_tasks.stop_token();
     let mut stopping = Box::pin(server.stop());
-    // Other nodes have taken over, so there is nothing to wait for.
-    let is_replaced = |withdrawn: &bool| *withdrawn && disk.state() == DiskState::Stalled;
     let reason = tokio::select! {
         result = &mut stopping => return result,
-        true = async { withdrawn.wait_for(is_replaced).await.is_ok() } => {
+        // Other nodes have taken over, so there is nothing to wait for.
+        () = withdrawal.replaced_for_stall() => {
             "stopped without a clean shutdown".to_owned()
         }
         () = tokio::time::sleep(SHUTDOWN_TIMEOUT) => {
@@ -114,7 +111,7 @@ async fn stop(server: Server, signals: &mut StopSignals) -> Result<(), NodeError
             format!("received {signal} during the shutdown: stopped without finishing it")
         }
     };
-    if disk.problem().is_some() {
+    if withdrawal.problem().is_some() {
         // A thread that waits for the disk keeps all sockets of an ended process open, and clients
         // would wait at them.
         stop_clients.cancel();
@@ -122,7 +119,7 @@ async fn stop(server: Server, signals: &mut StopSignals) -> Result<(), NodeError
     }
     // Dropping the WAL would wait for its threads, which may wait for the disk. The process ends now.
     std::mem::forget(stopping);
-    Err(failed(match disk.problem() {
+    Err(failed(match withdrawal.problem() {
         Some(problem) => format!("{reason}; {problem}"),
         None => reason,
     }))
@@ -198,10 +195,10 @@ impl Server {
 
         let readiness = Arc::new(Readiness::default());
         let metrics = Arc::new(OnceLock::new());
-        let disk_watchdog = Arc::new(OnceLock::new());
+        let withdrawal = Arc::new(OnceLock::new());
         let logs = Arc::new(OnceLock::new());
         let http_state = HttpState {
-            disk: disk_watchdog.clone(),
+            withdrawal: withdrawal.clone(),
             logs: logs.clone(),
             readiness: readiness.clone(),
             metrics: metrics.clone(),
@@ -267,7 +264,7 @@ impl Server {
         })
         .await?;
 
-        disk_watchdog.get_or_init(|| planes.disk.clone());
+        withdrawal.get_or_init(|| planes.withdrawal.clone());
         logs.get_or_init(|| planes.logs.clone());
         let kafka_metrics = Arc::new(ListenerMetrics::default());
         let broker = planes.broker();

@@ -6,6 +6,7 @@ use chronik_base::ids::{
 };
 use prost::Message as _;
 
+use super::degradation::{degraded_from, degraded_to};
 use super::directories::{
     offline_from, offline_to, registration_from, registration_to, renewal_from, renewal_to,
 };
@@ -96,6 +97,14 @@ fn command_from(message: proto::Command) -> Result<Command, DecodeError> {
         Kind::AlterClientQuotas(message) => {
             Command::AlterClientQuotas(each_from(message.alterations, quota_from)?)
         }
+        Kind::DegradeNode(message) => {
+            let (node, cause) = degraded_from(message)?;
+            Command::DegradeNode { node, cause }
+        }
+        Kind::EndDegradation(message) => Command::EndDegradation {
+            node: message.node.try_into()?,
+            is_manual: message.is_manual,
+        },
         Kind::ReserveSchemaIds(message) => Command::ReserveSchemaIds(message.highest),
         Kind::AllocateProducerIds(message) => Command::AllocateProducerIds {
             node: message.node.try_into()?,
@@ -332,6 +341,13 @@ fn kind_of(command: &Command) -> proto::command::Kind {
                     .iter()
                     .map(|it| quota_to(&it.entity, it.key, it.value))
                     .collect(),
+            })
+        }
+        Command::DegradeNode { node, cause } => Kind::DegradeNode(degraded_to(*node, cause)),
+        &Command::EndDegradation { node, is_manual } => {
+            Kind::EndDegradation(proto::EndDegradation {
+                node: node.get(),
+                is_manual,
             })
         }
         &Command::ReserveSchemaIds(highest) => {

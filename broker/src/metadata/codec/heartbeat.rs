@@ -1,12 +1,17 @@
 //! Encodes and decodes heartbeats and their replies.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use chronik_base::ids::NodeId;
 use prost::Message as _;
 
+use super::degradation::micros;
 use super::{DecodeError, directory_from, directory_to};
 use crate::metadata::clocks::{ClockConsensus, ClockReport};
-use crate::metadata::heartbeat::{DiskState, Heartbeat, HeartbeatReply};
+use crate::metadata::heartbeat::{
+    DiskState, Heartbeat, HeartbeatReply, LinkFault, LinkFaults, SyncReport,
+};
 use crate::metadata::proto;
 
 pub fn encode_heartbeat(heartbeat: &Heartbeat) -> Vec<u8> {
@@ -18,6 +23,8 @@ pub fn encode_heartbeat(heartbeat: &Heartbeat) -> Vec<u8> {
         disk_full,
         disk,
         time_ms,
+        syncs,
+        links,
     } = heartbeat;
     let disk = match disk {
         DiskState::Working => proto::DiskState::Working,
@@ -34,8 +41,34 @@ pub fn encode_heartbeat(heartbeat: &Heartbeat) -> Vec<u8> {
         disk_full: *disk_full,
         disk: disk.into(),
         time_ms: *time_ms,
+        syncs: syncs.map(|it| proto::SyncTimes {
+            recent_micros: micros(it.recent),
+            sustained_micros: it.sustained.map(micros),
+            bytes_per_second: it.bytes_per_second,
+        }),
+        links: links.as_ref().map(links_to),
     }
     .encode_to_vec()
+}
+
+fn links_to(links: &LinkFaults) -> proto::FailedLinks {
+    let with = |fault| {
+        let links = links.iter().filter(|(_, it)| **it == fault);
+        links.map(|(node, _)| node.get()).collect()
+    };
+    proto::FailedLinks {
+        blocking: with(LinkFault::Blocking),
+        unsteady: with(LinkFault::Unsteady),
+    }
+}
+
+fn links_from(links: &proto::FailedLinks) -> Result<LinkFaults, DecodeError> {
+    let unsteady = links.unsteady.iter().map(|it| (*it, LinkFault::Unsteady));
+    let blocking = links.blocking.iter().map(|it| (*it, LinkFault::Blocking));
+    let links = unsteady.chain(blocking);
+    links
+        .map(|(node, fault)| Ok((node.try_into()?, fault)))
+        .collect()
 }
 
 pub fn decode_heartbeat(bytes: Bytes) -> Result<Heartbeat, DecodeError> {
@@ -47,6 +80,12 @@ pub fn decode_heartbeat(bytes: Bytes) -> Result<Heartbeat, DecodeError> {
         applied: message.applied,
         disk_full: message.disk_full,
         time_ms: message.time_ms,
+        syncs: message.syncs.map(|it| SyncReport {
+            recent: Duration::from_micros(it.recent_micros),
+            sustained: it.sustained_micros.map(Duration::from_micros),
+            bytes_per_second: it.bytes_per_second,
+        }),
+        links: message.links.as_ref().map(links_from).transpose()?,
         disk: match message.disk() {
             proto::DiskState::Working => DiskState::Working,
             proto::DiskState::Slow => DiskState::Slow,
@@ -61,11 +100,13 @@ pub fn encode_reply(reply: &HeartbeatReply) -> Vec<u8> {
     let kind = match reply {
         HeartbeatReply::Alive {
             fenced,
+            degraded,
             full_disks,
             reads_disk_state,
             clocks,
         } => Kind::Alive(proto::Alive {
             fenced: *fenced,
+            degraded: *degraded,
             reads_disk_state: *reads_disk_state,
             full_disks: full_disks.iter().map(|node| node.get()).collect(),
             majority_time_ms: match clocks.consensus {
@@ -79,7 +120,8 @@ pub fn encode_reply(reply: &HeartbeatReply) -> Vec<u8> {
                 })
                 .collect(),
         }),
-        HeartbeatReply::NotLeader { leader } => Kind::NotLeader(proto::NotLeader {
+        HeartbeatReply::NotLeader { leader, fenced } => Kind::NotLeader(proto::NotLeader {
+            fenced: *fenced,
             leader: leader.map(NodeId::get),
         }),
         HeartbeatReply::Superseded => Kind::Superseded(proto::Superseded {}),
@@ -96,6 +138,7 @@ pub fn decode_reply(bytes: Bytes) -> Result<HeartbeatReply, DecodeError> {
         {
             Kind::Alive(proto::Alive {
                 fenced,
+                degraded,
                 full_disks,
                 reads_disk_state,
                 majority_time_ms,
@@ -103,13 +146,15 @@ pub fn decode_reply(bytes: Bytes) -> Result<HeartbeatReply, DecodeError> {
             }) => HeartbeatReply::Alive {
                 clocks: clock_report_from(majority_time_ms, &clock_errors)?,
                 fenced,
+                degraded,
                 reads_disk_state,
                 full_disks: full_disks
                     .into_iter()
                     .map(TryInto::try_into)
                     .collect::<Result<_, _>>()?,
             },
-            Kind::NotLeader(proto::NotLeader { leader }) => HeartbeatReply::NotLeader {
+            Kind::NotLeader(proto::NotLeader { leader, fenced }) => HeartbeatReply::NotLeader {
+                fenced,
                 leader: leader.map(TryInto::try_into).transpose()?,
             },
             Kind::Superseded(proto::Superseded {}) => HeartbeatReply::Superseded,
@@ -152,6 +197,15 @@ mod tests {
             disk_full: true,
             disk: DiskState::Stalled,
             time_ms: Some(0),
+            syncs: Some(SyncReport {
+                recent: Duration::from_micros(7),
+                sustained: Some(Duration::from_secs(2)),
+                bytes_per_second: 9,
+            }),
+            links: Some(LinkFaults::from([
+                (NodeId::new(1), LinkFault::Blocking),
+                (NodeId::new(2), LinkFault::Unsteady),
+            ])),
         };
         assert_eq!(
             decode_heartbeat(encode_heartbeat(&heartbeat).into()).expect("what was encoded"),
@@ -159,6 +213,7 @@ mod tests {
         );
         let alive = |consensus, errors: &[(NodeId, i64)]| HeartbeatReply::Alive {
             fenced: true,
+            degraded: true,
             reads_disk_state: true,
             full_disks: [NodeId::new(0), NodeId::new(4)].into(),
             clocks: ClockReport {
@@ -170,9 +225,13 @@ mod tests {
             alive(ClockConsensus::Alone, &[]),
             alive(ClockConsensus::Majority(0), &[(NodeId::new(1), -7)]),
             alive(ClockConsensus::Disputed, &[(NodeId::new(1), 7)]),
-            HeartbeatReply::NotLeader { leader: None },
+            HeartbeatReply::NotLeader {
+                leader: None,
+                fenced: false,
+            },
             HeartbeatReply::NotLeader {
                 leader: Some(NodeId::new(2)),
+                fenced: true,
             },
             HeartbeatReply::Superseded,
         ];

@@ -14,6 +14,7 @@ use super::topology::{ClusterVersion, ConfigResource, Endpoint, Node};
 
 mod command;
 pub(super) mod damage;
+pub(super) mod degradation;
 mod directories;
 mod heartbeat;
 pub(super) mod mirror;

@@ -156,6 +156,16 @@ fn of_the_cluster() -> Vec<Command> {
         },
         downgrade(Feature::Transaction, 1),
         Command::ReserveSchemaIds(3),
+        Command::DegradeNode {
+            node: NodeId::new(3),
+            cause: crate::metadata::Degradation::BrokenLinks {
+                peers: vec![NodeId::new(1), NodeId::new(2)],
+            },
+        },
+        Command::EndDegradation {
+            node: NodeId::new(3),
+            is_manual: true,
+        },
     ]
 }
 

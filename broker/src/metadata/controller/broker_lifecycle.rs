@@ -9,9 +9,12 @@ use chronik_base::ids::{BrokerEpoch, NodeId};
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::ControllerOptions;
+use super::isolation::{Contact, Isolation, IsolationDetector, leads_only_unreplicated};
+use super::{ControllerOptions, NodeProber, ProbeResult};
 use crate::metadata::command::{Command, DirectoryReport};
-use crate::metadata::heartbeat::{DiskState, Heartbeat, HeartbeatLink, HeartbeatReply};
+use crate::metadata::heartbeat::{
+    DiskState, Heartbeat, HeartbeatLink, HeartbeatReply, LinkFaults, SyncReport,
+};
 use crate::metadata::outcome::{Outcome, Refused};
 use crate::metadata::topology::Node;
 use crate::metadata::{Image, MetadataPlane, ProposeError, VotingRole};
@@ -105,12 +108,18 @@ pub struct RegistrationSuperseded {
     pub epoch: BrokerEpoch,
 }
 
-/// This node's disk, as the heartbeats report it. No method may block.
-pub trait LocalDisk: Sync {
-    fn is_full(&self) -> bool;
-    fn state(&self) -> DiskState;
-    /// Receives what the controller says. A node whose disk has stalled can't learn it from its image.
-    fn set_fenced(&self, is_fenced: bool);
+/// This node's disks and links, as the heartbeats report them. No method may block.
+pub trait LocalHealth: Sync {
+    fn is_disk_full(&self) -> bool;
+    /// Of the disk with the metadata.
+    fn disk_state(&self) -> DiskState;
+    fn sync_times(&self) -> Option<SyncReport>;
+    fn link_faults(&self) -> Option<LinkFaults>;
+    /// Whether any leader or follower is connected.
+    fn has_links(&self) -> bool;
+    /// Receives what the heartbeats have found out. A node whose disk has stalled, or that is cut off, can't learn
+    /// it from its image.
+    fn set_standing(&self, is_fenced: bool, isolation: Option<Isolation>);
 }
 
 /// Sends heartbeats as long as the node is registered. A fenced node continues to send them: the
@@ -118,17 +127,18 @@ pub trait LocalDisk: Sync {
 pub async fn send_heartbeats(
     plane: Arc<dyn MetadataPlane>,
     link: Arc<dyn HeartbeatLink>,
-    node: &Node,
-    epoch: BrokerEpoch,
+    prober: &dyn NodeProber,
+    (node, epoch): (&Node, BrokerEpoch),
     options: &ControllerOptions,
-    disk: &dyn LocalDisk,
+    health: &dyn LocalHealth,
 ) -> RegistrationSuperseded {
     // The leader that the last reply named.
     let mut leader_hint = None;
     let mut was_fenced = false;
+    let (mut detector, mut last_round) = (IsolationDetector::default(), Instant::now());
     loop {
         let due = Instant::now() + options.heartbeat_interval;
-        let (image, state) = (plane.image(), disk.state());
+        let (image, state) = (plane.image(), health.disk_state());
         let heartbeat = Heartbeat {
             node: node.id,
             directory: node.directory,
@@ -139,38 +149,28 @@ pub async fn send_heartbeats(
             } else {
                 image.index()
             },
-            disk_full: disk.is_full(),
+            disk_full: health.is_disk_full(),
             disk: state,
             // The link reads the clock, when it sends.
             time_ms: None,
+            syncs: health.sync_times(),
+            links: health.link_faults(),
         };
         let leader = leader_hint.take().or_else(|| plane.leader());
-        let sends = receivers(&image, leader, state).into_iter();
+        // A node whose Raft log waits for the disk does not notice a new leader.
+        let asks_all = state != DiskState::Working || detector.lacks_controller(options);
+        let receivers: BTreeSet<_> = voters(&image).filter(|_| asks_all).chain(leader).collect();
+        let sends = receivers.into_iter();
         let sends = sends.map(|to| send_heartbeat(&*link, to, &heartbeat, options));
-        let (mut is_fenced, mut is_state_ignored) = (None, false);
-        for (from, reply) in join_all(sends).await.into_iter().flatten() {
-            match reply {
-                HeartbeatReply::Alive {
-                    fenced,
-                    reads_disk_state,
-                    ..
-                } => {
-                    // This node may still take itself for the controller, and know nothing.
-                    is_fenced = is_fenced.max(Some(fenced));
-                    is_state_ignored |= !reads_disk_state;
-                }
-                HeartbeatReply::NotLeader { leader } => {
-                    leader_hint = leader.filter(|leader| *leader != from);
-                }
-                HeartbeatReply::Superseded => {
-                    return RegistrationSuperseded {
-                        node: node.id,
-                        epoch,
-                    };
-                }
-            }
-        }
-        match is_fenced {
+        let replies = join_all(sends).await.into_iter().flatten();
+        let Some(mut replies) = Replies::combine(node.id, &plane.image(), replies) else {
+            return RegistrationSuperseded {
+                node: node.id,
+                epoch,
+            };
+        };
+        leader_hint = replies.leader_hint;
+        match replies.is_fenced {
             Some(true) if !was_fenced => {
                 tracing::warn!(
                     "the controller has fenced this node, so it leads no partitions and is in no ISR"
@@ -183,21 +183,97 @@ pub async fn send_heartbeats(
             }
             _ => {}
         }
-        disk.set_fenced(was_fenced);
-        if is_state_ignored && is_fenced == Some(false) {
-            be_silent_while_stalled(disk, options).await;
+        if replies.contact == Contact::Nothing
+            && (health.has_links()
+                || (asks_all && !may_others_take_over(node.id, &image, prober, options).await))
+        {
+            replies.contact = Contact::Peers;
+        }
+        let elapsed = std::mem::replace(&mut last_round, Instant::now()).elapsed();
+        let isolation = detector.update(replies.contact, elapsed, options);
+        let isolation = isolation.filter(|_| options.is_health_enabled(&image));
+        health.set_standing(was_fenced, isolation);
+        if replies.is_disk_state_ignored && replies.is_fenced == Some(false) {
+            be_silent_while_stalled(health, options).await;
         }
         tokio::time::sleep_until(due).await;
     }
 }
 
-/// The nodes that get the next heartbeat. A node whose Raft log waits for the disk does not notice a
-/// new leader, so it tries all voters.
-fn receivers(image: &Image, leader: Option<NodeId>, disk: DiskState) -> BTreeSet<NodeId> {
-    let voters = image
-        .voting_roles()
-        .filter(|(_, role)| *role == VotingRole::Voter && disk != DiskState::Working);
-    voters.map(|(node, _)| node).chain(leader).collect()
+/// What the replies to one heartbeat say together.
+struct Replies {
+    contact: Contact,
+    leader_hint: Option<NodeId>,
+    /// `None` if no controller has answered.
+    is_fenced: Option<bool>,
+    is_disk_state_ignored: bool,
+}
+
+impl Replies {
+    /// `None` if the registration is superseded.
+    fn combine(
+        node: NodeId,
+        image: &Image,
+        replies: impl Iterator<Item = (NodeId, HeartbeatReply)>,
+    ) -> Option<Self> {
+        let mut all = Self {
+            contact: Contact::Nothing,
+            leader_hint: None,
+            is_fenced: None,
+            is_disk_state_ignored: false,
+        };
+        for (from, reply) in replies {
+            let contact = match reply {
+                HeartbeatReply::Alive {
+                    fenced,
+                    degraded,
+                    reads_disk_state,
+                    ..
+                } => {
+                    // This node may still take itself for the controller, and know nothing.
+                    all.is_fenced = all.is_fenced.max(Some(fenced));
+                    all.is_disk_state_ignored |= !reads_disk_state;
+                    let is_behind = (fenced && image.active_epoch(node).is_some())
+                        || (degraded && !image.is_degraded(node));
+                    Contact::Controller { is_behind }
+                }
+                HeartbeatReply::NotLeader { leader, fenced } => {
+                    let leader = leader.filter(|leader| *leader != from);
+                    all.leader_hint = leader.or(all.leader_hint);
+                    match (from == node, fenced) {
+                        (true, _) => Contact::Nothing,
+                        (false, false) => Contact::Peers,
+                        (false, true) => Contact::PeerReportsFence,
+                    }
+                }
+                HeartbeatReply::Superseded => return None,
+            };
+            all.contact = all.contact.max(contact);
+        }
+        Some(all)
+    }
+}
+
+fn voters(image: &Image) -> impl Iterator<Item = NodeId> {
+    let voters = image.voting_roles();
+    voters.filter_map(|(node, role)| (role == VotingRole::Voter).then_some(node))
+}
+
+/// Whether the other nodes may have a controller, and have taken over a partition of this one. A voter that
+/// refuses connections is dead, but a silent one may be well.
+async fn may_others_take_over(
+    node: NodeId,
+    image: &Image,
+    prober: &dyn NodeProber,
+    options: &ControllerOptions,
+) -> bool {
+    let others = voters(image).filter(|it| *it != node);
+    let probes = others.filter_map(|it| image.node(it));
+    let probes = probes.map(|it| timeout(options.probe_timeout(), prober.probe_node(it)));
+    let results = join_all(probes).await;
+    let is_silent = |it: &&_| matches!(it, Ok(ProbeResult::Silent) | Err(_));
+    results.iter().filter(is_silent).count() * 2 > voters(image).count()
+        && !leads_only_unreplicated(node, image)
 }
 
 async fn send_heartbeat(
@@ -215,9 +291,9 @@ async fn send_heartbeat(
 }
 
 /// Makes a controller of 0.1 or 0.2 fence this node if its disk has stalled. They act on silence only.
-async fn be_silent_while_stalled(disk: &dyn LocalDisk, options: &ControllerOptions) {
+async fn be_silent_while_stalled(health: &dyn LocalHealth, options: &ControllerOptions) {
     let end = Instant::now() + options.max_silence + 2 * options.heartbeat_interval;
-    while disk.state() == DiskState::Stalled && Instant::now() < end {
+    while health.disk_state() == DiskState::Stalled && Instant::now() < end {
         sleep(options.heartbeat_interval).await;
     }
 }

@@ -12,10 +12,10 @@ use chronik_base::ids::{BrokerEpoch, NodeId, TopicPartition};
 
 use super::ControllerOptions;
 use super::drain_planner::next_drain_moves;
+use super::health::{HealthAction, NodeHealth};
 use super::heartbeat_sessions::{HeartbeatSessions, ProbeResult, SessionAction};
 use super::rebalance_schedule::RebalanceSchedule;
 use super::restore_placement::RestorePlacement;
-use super::stalled_disks::{StallAction, StalledDisks};
 use crate::metadata::command::{Command, ElectionKind};
 use crate::metadata::election;
 use crate::metadata::heartbeat::{Heartbeat, HeartbeatReply};
@@ -36,10 +36,14 @@ const UNCLEAN_LEADER_ELECTION: &str = "unclean.leader.election.enable";
 pub enum ControllerTask {
     /// Fence a node that is dead.
     Fence(NodeId),
-    /// Commit an empty command, before a node is fenced for its disk.
+    /// Commit an empty command, before a node that is alive is fenced or degraded.
     CheckQuorum(NodeId),
     /// Fence a node whose disk has stalled.
     FenceStalled(NodeId),
+    /// Degrade a node that slows down applications.
+    Degrade(NodeId),
+    /// End the degradation of a node that has been well for long enough.
+    EndDegradation(NodeId),
     /// Unfence a node whose heartbeats have returned.
     Unfence(NodeId),
     /// Revoke the stop of a node that did not stop in time.
@@ -78,7 +82,7 @@ pub struct Controller {
     options: ControllerOptions,
     image: Arc<Image>,
     sessions: HeartbeatSessions,
-    stalled_disks: StalledDisks,
+    health: NodeHealth,
     /// The partitions that are being reassigned, and those without a leader.
     reassigning: BTreeSet<TopicPartition>,
     leaderless: BTreeSet<TopicPartition>,
@@ -108,7 +112,7 @@ impl Controller {
     ) -> Self {
         let mut controller = Self {
             sessions: HeartbeatSessions::new(local, &image, now),
-            stalled_disks: StalledDisks::default(),
+            health: NodeHealth::new(local, &options),
             reassigning: BTreeSet::new(),
             leaderless: BTreeSet::new(),
             stops: BTreeMap::new(),
@@ -139,11 +143,11 @@ impl Controller {
             }
         }
         self.sessions.update_image(&image, now);
-        self.stalled_disks.update_image(&image);
+        self.health.update_image(&image);
     }
 
     pub fn heartbeat(&mut self, heartbeat: &Heartbeat, now: Duration) -> HeartbeatReply {
-        self.stalled_disks.heartbeat(heartbeat, &self.image, now);
+        self.health.heartbeat(heartbeat, &self.image, now);
         self.sessions.heartbeat(heartbeat, &self.image, now)
     }
 
@@ -167,7 +171,7 @@ impl Controller {
     pub fn on_proposal_finished(&mut self, task: ControllerTask, now: Duration) {
         self.pending_tasks.remove(&task);
         if let ControllerTask::CheckQuorum(node) = task {
-            self.stalled_disks.on_quorum_checked(node, now);
+            self.health.on_quorum_checked(node, now);
         }
     }
 
@@ -175,6 +179,7 @@ impl Controller {
     /// [`CHECK_INTERVAL`].
     pub fn next_actions(&mut self, now: Duration) -> Vec<ControllerAction> {
         let mut actions = Vec::new();
+        self.act_on_health(&mut actions, now);
         for session_action in self.sessions.next_actions(&self.options, now) {
             match session_action {
                 SessionAction::Probe(node, _) => {
@@ -196,7 +201,6 @@ impl Controller {
                 }
             }
         }
-        self.fence_stalled_nodes(&mut actions, now);
         if now >= self.next_check {
             self.next_check = now + CHECK_INTERVAL;
             self.complete_reassignments(&mut actions);
@@ -224,20 +228,31 @@ impl Controller {
         }
     }
 
-    fn fence_stalled_nodes(&mut self, actions: &mut Vec<ControllerAction>, now: Duration) {
-        for action in self.stalled_disks.next_actions(&self.image, now) {
+    fn act_on_health(&mut self, actions: &mut Vec<ControllerAction>, now: Duration) {
+        for action in self.health.next_actions(&self.options, &self.image, now) {
             let (task, command) = match action {
                 // Nodes of every release know this command.
-                StallAction::CheckQuorum(node) => (
+                HealthAction::CheckQuorum(node) => (
                     ControllerTask::CheckQuorum(node),
                     Command::ElectLeaders {
                         kind: ElectionKind::Preferred,
                         partitions: Vec::new(),
                     },
                 ),
-                StallAction::Fence(node, epoch) => (
+                HealthAction::Fence(node, epoch) => (
                     ControllerTask::FenceStalled(node),
                     Command::FenceNode { node, epoch },
+                ),
+                HealthAction::Degrade(node, cause) => (
+                    ControllerTask::Degrade(node),
+                    Command::DegradeNode { node, cause },
+                ),
+                HealthAction::EndDegradation(node) => (
+                    ControllerTask::EndDegradation(node),
+                    Command::EndDegradation {
+                        node,
+                        is_manual: false,
+                    },
                 ),
             };
             self.propose(actions, task, command);

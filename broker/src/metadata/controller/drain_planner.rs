@@ -194,6 +194,7 @@ fn replacement(
                 full_disks.contains(&node.id),
                 !is_reached && image.awaits_addresses(node.id),
                 in_rack(node),
+                image.is_degraded(node.id),
                 !partition.replicas.contains(&node.id),
                 counts.get(node.id),
                 node.id,

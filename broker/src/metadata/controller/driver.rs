@@ -53,14 +53,16 @@ enum TaskResult {
 
 impl HeartbeatSink for ControllerService {
     fn heartbeat(&self, heartbeat: &Heartbeat) -> HeartbeatReply {
-        match self.controller.lock().as_mut() {
-            Some(controller) => {
-                self.wake.notify_one();
-                controller.heartbeat(heartbeat, self.now())
-            }
-            None => HeartbeatReply::NotLeader {
-                leader: self.plane.leader().filter(|leader| *leader != self.local),
-            },
+        if let Some(controller) = self.controller.lock().as_mut() {
+            self.wake.notify_one();
+            return controller.heartbeat(heartbeat, self.now());
+        }
+        let image = self.plane.image();
+        let sender = image.node(heartbeat.node);
+        HeartbeatReply::NotLeader {
+            leader: self.plane.leader().filter(|leader| *leader != self.local),
+            fenced: image.index() >= heartbeat.applied
+                && sender.is_some_and(|it| it.epoch == heartbeat.epoch && it.fenced),
         }
     }
 }
@@ -220,7 +222,7 @@ impl ControllerService {
             // The term is over. `run_term` will return as soon as it sees the new leadership.
             TaskResult::Proposed(_, Err(ProposeError::LeaderChanged)) => {}
             TaskResult::Proposed(task, outcome) => {
-                log_outcome(task, &outcome);
+                log_outcome(task, &outcome, &self.plane.image());
                 if task == ControllerTask::Rebalance && outcome == Ok(Outcome::Done) {
                     log_end_of_rebalance(&self.plane.image());
                 }
@@ -255,7 +257,7 @@ fn log_end_of_rebalance(image: &Image) {
 }
 
 /// Logs the outcome of a task.
-fn log_outcome(task: ControllerTask, outcome: &Result<Outcome, ProposeError>) {
+fn log_outcome(task: ControllerTask, outcome: &Result<Outcome, ProposeError>, image: &Image) {
     match (task, outcome) {
         (ControllerTask::Fence(node), Ok(Outcome::Done)) => {
             tracing::warn!(
@@ -268,6 +270,14 @@ fn log_outcome(task: ControllerTask, outcome: &Result<Outcome, ProposeError>) {
                 node = node.get(),
                 "fenced a node, because its disk has stalled"
             );
+        }
+        (ControllerTask::Degrade(node), Ok(Outcome::Done)) => {
+            if let Some(cause) = image.degradation(node) {
+                tracing::warn!(node = node.get(), "degraded a node, because {cause}");
+            }
+        }
+        (ControllerTask::EndDegradation(node), Ok(Outcome::Done)) => {
+            tracing::info!(node = node.get(), "a node is no longer degraded");
         }
         (ControllerTask::Unfence(node), Ok(Outcome::Done)) => {
             tracing::info!(

@@ -140,6 +140,7 @@ impl HeartbeatSessions {
             disk_full,
             disk,
             time_ms,
+            ..
         } = *heartbeat;
         let Some(node) = image.node(id).filter(|node| node.epoch >= epoch) else {
             // A newer registration than this image shows is valid, unless the image should already
@@ -149,6 +150,7 @@ impl HeartbeatSessions {
             return if newer {
                 HeartbeatReply::Alive {
                     fenced: false,
+                    degraded: false,
                     reads_disk_state: true,
                     full_disks: self.full_disks(),
                     clocks: self.clocks.report(now),
@@ -182,6 +184,7 @@ impl HeartbeatSessions {
         }
         HeartbeatReply::Alive {
             fenced: node.fenced,
+            degraded: image.is_degraded(id),
             reads_disk_state: true,
             full_disks: self.full_disks(),
             clocks: self.clocks.report(now),

@@ -4,34 +4,42 @@
 //!
 //! In reading order:
 //! - [`heartbeat_sessions`]: which nodes are alive
-//! - `stalled_disks`: when a node that is alive is fenced for its disk
+//! - `health`: when a node that is alive is degraded, or fenced for its disk
 //! - [`drain_planner`]: where the replicas of drained nodes go
 //! - `rebalance_schedule`: when the moves of a rebalance begin
 //! - `restore_placement`: when and where restored topics get their replicas
 //! - [`decisions`]: all decisions, in [`Controller`]
 //! - [`driver`]: runs the controller with the clock, heartbeats and proposals
 //! - [`broker_lifecycle`]: the other side of the protocol, which runs on every node
+//! - `isolation`: how a node finds out that the cluster has moved on without it
 
 use std::time::Duration;
+
+use super::image::Image;
+use super::topology::ConfigResource;
 
 pub mod broker_lifecycle;
 pub mod decisions;
 pub mod drain_planner;
 pub mod driver;
+mod health;
 pub mod heartbeat_sessions;
+mod isolation;
 mod rebalance_schedule;
 mod restore_placement;
-mod stalled_disks;
 #[cfg(test)]
 mod tests;
 
 pub use broker_lifecycle::{
-    LeaveError, LocalDisk, RegisterError, RegistrationSuperseded, leave_isrs, move_leaders_away,
+    LeaveError, LocalHealth, RegisterError, RegistrationSuperseded, leave_isrs, move_leaders_away,
     register_node, register_with_directories, send_heartbeats,
 };
 pub use decisions::Controller;
 pub use driver::{ControllerService, NodeProber, ProbeFuture};
 pub use heartbeat_sessions::ProbeResult;
+pub use isolation::Isolation;
+
+const HEALTH_ENABLE: &str = "chronik.health.enable";
 
 /// The controller's timeouts and limits.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,9 +62,21 @@ pub struct ControllerOptions {
     pub max_drain_moves: usize,
     /// The default of `unclean.leader.election.enable` for topics.
     pub unclean_leader_election: bool,
+    /// `chronik.health.enable`, unless that is set dynamically.
+    pub health_enable: bool,
+    /// How long a degraded node must be well, unless it has had relapses.
+    pub recovery_time: Duration,
 }
 
 impl ControllerOptions {
+    /// Whether unwell nodes are degraded, and isolated ones send their clients away.
+    fn is_health_enabled(&self, image: &Image) -> bool {
+        let dynamic = image.config(&ConfigResource::BrokerDefault, HEALTH_ENABLE);
+        dynamic.map_or(self.health_enable, |it| {
+            it.trim().eq_ignore_ascii_case("true")
+        })
+    }
+
     /// Short enough that the result of a probe is known before the session times out.
     fn probe_timeout(&self) -> Duration {
         self.session_timeout.saturating_sub(self.probe_after) / 2
@@ -74,6 +94,8 @@ impl Default for ControllerOptions {
             preferred_election_interval: Some(Duration::from_mins(5)),
             max_drain_moves: 20,
             unclean_leader_election: false,
+            health_enable: true,
+            recovery_time: Duration::from_secs(10),
         }
     }
 }

@@ -22,6 +22,7 @@ use super::topology::{Node, PartitionRegistration, Topic};
 
 mod cluster;
 mod damage;
+mod degradation;
 mod drain;
 mod mirror;
 mod nodes;
@@ -126,6 +127,8 @@ impl State {
             Command::AcceptLoss(partition, epoch) => self.accept_loss(partition, epoch),
             Command::FenceNode { node, epoch } => self.fence_node(node, epoch),
             Command::UnfenceNode { node, epoch } => self.unfence_node(node, epoch),
+            Command::DegradeNode { node, cause } => self.degrade_node(node, cause),
+            Command::EndDegradation { node, is_manual } => self.end_degradation(node, is_manual),
             Command::UnregisterNode {
                 node,
                 only_if_empty,

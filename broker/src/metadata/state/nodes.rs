@@ -194,6 +194,7 @@ impl State {
         self.image.endpoints.remove(&id);
         self.image.awaiting_addresses.remove(&id);
         self.image.drains.remove(&id);
+        self.image.degraded.remove(&id);
         self.image.stop = self.image.stop.filter(|grant| grant.node != id);
         self.update_partitions(
             |partition| partition.replicas.contains(&id),

@@ -16,7 +16,7 @@ impl State {
     /// partition has changed meanwhile, and the command is refused.
     ///
     /// A leader that is not in the ISR that it proposes resigns, and another member is elected. One
-    /// that awaits addresses hands over as soon as a member has all of its own. One that stays
+    /// that is degraded or awaits addresses hands over as soon as a better member joins. One that stays
     /// gets a new epoch if it asks for that (rule 18).
     pub(super) fn alter_partition(&mut self, change: &AlterPartition) -> Result<Outcome, Refused> {
         self.registered(change.leader, change.leader_broker_epoch)?;
@@ -54,7 +54,8 @@ impl State {
             let resigns = !isr.contains(&change.leader);
             let minimum = partition.minimum_isr(min_insync);
             election::replace_isr(partition, isr, minimum);
-            if resigns || image.awaits_addresses(change.leader) {
+            if resigns || image.awaits_addresses(change.leader) || image.is_degraded(change.leader)
+            {
                 election::elect(partition, minimum, |node| image.candidate(node));
             }
             election::exclude_damaged(partition, minimum, |node| image.candidate(node));

@@ -8,9 +8,9 @@ use proptest::prelude::*;
 
 use crate::metadata::testing::node;
 use crate::metadata::{
-    AlterPartition, ClusterVersion, Command, ConfigResource, ElectionKind, Feature, FeatureUpdate,
-    Image, Move, NewTopic, Node, PartitionRegistration, Refused, State, TopicChange, codec,
-    snapshot,
+    AlterPartition, ClusterVersion, Command, ConfigResource, Degradation, ElectionKind, Feature,
+    FeatureUpdate, Image, Move, NewTopic, Node, PartitionRegistration, Refused, State, TopicChange,
+    codec, snapshot,
 };
 
 /// Random numbers from which [`command`] makes a command that has a chance to succeed.
@@ -74,7 +74,7 @@ fn alter_partition(image: &Image, choice: Choice) -> AlterPartition {
 pub(super) fn command(image: &Image, choice: Choice) -> Command {
     let [kind, a, b, c, d, ..] = choice;
     let id = NodeId::new(i32::from(a % 4));
-    match kind % 30 {
+    match kind % 33 {
         0 | 1 => {
             let directory = uuid::Uuid::from_u128(u128::from(b % 2));
             Command::RegisterNode {
@@ -176,6 +176,18 @@ pub(super) fn command(image: &Image, choice: Choice) -> Command {
                 .into(),
         ),
         26 => Command::SetThrottle((b % 2 == 0).then_some(u64::from(c))),
+        30 | 31 => Command::DegradeNode {
+            node: id,
+            cause: match b % 3 {
+                0 => Degradation::Maintenance,
+                1 => Degradation::Unreliable { outages: c.into() },
+                _ => Degradation::BrokenLinks { peers: replicas(c) },
+            },
+        },
+        32 => Command::EndDegradation {
+            node: id,
+            is_manual: b % 2 == 0,
+        },
         _ => {
             let epoch = image.operator().map_or(0, |lease| lease.epoch)
                 - u64::from(b % 4 == 0 && image.operator().is_some());
@@ -241,6 +253,11 @@ pub(super) fn assert_invariants(image: &Image) {
     }
     assert_eq!(image.topics().count(), image.topic_count());
     assert!(image.drains().all(|(node, _)| image.node(node).is_some()));
+    assert!(
+        image
+            .degraded_nodes()
+            .all(|(node, _)| image.node(node).is_some())
+    );
     assert!(image.stop_grant().is_none_or(|grant| {
         image
             .node(grant.node)

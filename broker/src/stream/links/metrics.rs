@@ -35,9 +35,16 @@ pub struct LinkMetrics {
     queued_bytes: Family<LinkLabels, Gauge>,
     /// The bytes of all batches that were sent to followers.
     replication_bytes_out: Counter,
+    /// The sum of `up`.
+    all_up: Gauge,
 }
 
 impl LinkMetrics {
+    /// Whether any leader or follower is connected.
+    pub fn has_links(&self) -> bool {
+        self.all_up.get() > 0
+    }
+
     /// The bytes of all batches that this node has sent to followers.
     pub fn replication_bytes_out(&self) -> u64 {
         self.replication_bytes_out.get()
@@ -143,8 +150,10 @@ impl LinkMetrics {
     fn open_link(&self, labels: LinkLabels) -> LinkCounters {
         let up = self.up.get_or_create_owned(&labels);
         up.inc();
+        self.all_up.inc();
         LinkCounters {
             up,
+            all_up: self.all_up.clone(),
             closed: self.closed.get_or_create_owned(&labels),
             sent_bytes: self.sent_bytes.get_or_create_owned(&labels),
             received_bytes: self.received_bytes.get_or_create_owned(&labels),
@@ -176,6 +185,7 @@ pub(super) struct SessionCounts {
 #[derive(Debug)]
 pub(super) struct LinkCounters {
     up: Gauge,
+    all_up: Gauge,
     closed: Counter,
     sent_bytes: Counter,
     received_bytes: Counter,
@@ -225,6 +235,7 @@ impl LinkCounters {
 impl Drop for LinkCounters {
     fn drop(&mut self) {
         self.up.dec();
+        self.all_up.dec();
         self.closed.inc();
         self.set_gauges(0, 0, 0);
     }

@@ -304,7 +304,7 @@ impl Partition {
             leader.isr.flushed(follower, end);
             let has_start_moved = leader.isr.set_log_start(follower, offsets.log_start);
             if let Some((planner, inputs)) = state.isr_planner(log.log_end, Duration::MAX)
-                && (planner.may_join(follower, inputs) || planner.is_leader_full())
+                && (planner.should_join_now(follower, inputs) || planner.is_leader_full())
             {
                 self.signals.request_isr_check(self.id);
             }
@@ -362,6 +362,17 @@ impl Partition {
     ) {
         if let Ok(leader) = self.state.lock().leader_for(epoch, follower) {
             leader.isr_planner.on_link_failure(follower, follower_epoch);
+            self.signals.note_failed_link(follower);
+        }
+    }
+
+    /// Adds the followers that have made no progress since their link failed, if the ISR has them or needs them.
+    pub(in crate::stream) fn add_awaited_followers(&self, nodes: &mut impl Extend<NodeId>) {
+        if let Some(leader) = self.state.lock().leader() {
+            let failed = leader.isr_planner.followers_with_failed_link();
+            nodes.extend(
+                failed.filter(|node| leader.isr.is_member(*node) || !leader.isr.has_minimum()),
+            );
         }
     }
 
@@ -450,6 +461,12 @@ impl Partition {
         let is_sealed = state.leader()?.is_sealed();
         let to_refill = self.follower_to_refill(state.leader()?);
         let (planner, inputs) = state.isr_planner(log_end, lag_max)?;
+        let move_needs =
+            |node| registration.is_some_and(|it| it.move_needs(node, inputs.isr.minimum()));
+        planner.set_health(
+            |node| image.is_degraded(node) && !move_needs(node),
+            |node| image.node(node).is_some_and(|it| it.stopping),
+        );
         let without_refilled = to_refill.and_then(|follower| {
             let mut isr = planner.wanted_isr(now, inputs, alive)?;
             remove_for_refill(&mut isr, follower, inputs.isr.minimum()).then_some(isr)

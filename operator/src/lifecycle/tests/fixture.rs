@@ -37,6 +37,7 @@ pub(super) fn settled(replicas: i32) -> ClusterState {
         leader: 0,
         cluster_version: 1,
         members: (0..replicas).map(|id| (id, member(id < 3))).collect(),
+        degraded: [].into(),
         stop_grant: None,
         under_replicated: 0,
         offline: 0,

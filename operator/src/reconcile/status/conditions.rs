@@ -8,7 +8,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use super::listeners::ListenerReport;
 use super::results::ReconcileResults;
 use crate::crd::{ChronikClusterStatus, DATA_SAFE, LISTENERS_READY, READY, RECONCILING, STALLED};
-use crate::lifecycle::ClusterState;
+use crate::lifecycle::{ClusterMetadata, ClusterState};
 use crate::text::{count, first_names};
 
 /// The longest message of `Ready`, in characters. `kubectl get` shows it in one line.
@@ -233,6 +233,15 @@ fn data_safe_condition(state: Option<&ClusterState>) -> NewCondition {
         let message = "There is no Raft leader to report the state of the partitions.";
         return NewCondition::unknown(DATA_SAFE, "NoLeader", message);
     };
+    // A degraded node leaves the ISRs, so it explains why replicas are not in sync.
+    let mut condition = partitions_condition(metadata);
+    let degraded = metadata.degraded.iter();
+    let sentences = degraded.map(|(node, why)| format!(" Node {node} is degraded: {why}."));
+    condition.message.extend(sentences);
+    condition
+}
+
+fn partitions_condition(metadata: &ClusterMetadata) -> NewCondition {
     if metadata.offline > 0 {
         let partitions = count(metadata.offline, "partition");
         let message = match &metadata.leaderless[..] {

@@ -3,23 +3,23 @@
 use jiff::Timestamp;
 use serde_json::json;
 
-use crate::crd::{ChronikCluster, DeletionPolicy, RECONCILING};
+use crate::crd::{ChronikCluster, DATA_SAFE, DeletionPolicy, RECONCILING};
 use crate::decode::decode;
 use crate::lifecycle::{
     BalancingState, ClusterMetadata, ClusterState, Decision, MAX_ELECTIONS, Operation, Problem,
 };
 use crate::reconcile::status::compute::{StatusInputs, cluster_status};
+use crate::reconcile::status::conditions::conditions;
 use crate::reconcile::status::results::ReconcileResults;
 use crate::reconcile::validate::identity::ClusterIdentity;
 
-/// `status.image` of a cluster that was created with the image `1`.
-fn image(spec_image: Option<&str>, operation: Option<Operation>) -> Option<String> {
-    let cluster =
-        json!({ "metadata": { "name": "events" }, "spec": { "pools": [], "image": spec_image } });
+/// A cluster with a Raft leader, and without nodes or partitions.
+fn empty_state() -> ClusterState {
     let metadata = ClusterMetadata {
         leader: 0,
         cluster_version: 1,
         members: [].into(),
+        degraded: [].into(),
         stop_grant: None,
         under_replicated: 0,
         offline: 0,
@@ -28,7 +28,7 @@ fn image(spec_image: Option<&str>, operation: Option<Operation>) -> Option<Strin
         only_copies: [].into(),
         rebalance: None,
     };
-    let state = ClusterState {
+    ClusterState {
         cluster_id: String::new(),
         pools: vec![],
         nodes: [].into(),
@@ -46,7 +46,13 @@ fn image(spec_image: Option<&str>, operation: Option<Operation>) -> Option<Strin
         previous_operation: None,
         formed: true,
         suspended: false,
-    };
+    }
+}
+
+/// `status.image` of a cluster that was created with the image `1`.
+fn image(spec_image: Option<&str>, operation: Option<Operation>) -> Option<String> {
+    let cluster =
+        json!({ "metadata": { "name": "events" }, "spec": { "pools": [], "image": spec_image } });
     let identity = ClusterIdentity {
         cluster_id: String::new(),
         image: Some("1".to_owned()),
@@ -54,7 +60,7 @@ fn image(spec_image: Option<&str>, operation: Option<Operation>) -> Option<Strin
     };
     let results = ReconcileResults {
         identity: Some(identity),
-        state: Some(state),
+        state: Some(empty_state()),
         decision: Decision {
             operation,
             ..Decision::default()
@@ -117,5 +123,23 @@ fn reconciling_names_an_operation_that_is_stalled() {
     assert_eq!(
         (reconciling.status.as_str(), reconciling.message.as_str()),
         ("False", "Evicting events-main-1")
+    );
+}
+
+#[test]
+fn data_safe_names_a_degraded_node() {
+    let mut state = empty_state();
+    let metadata = state.metadata.as_mut().expect("there is a leader");
+    metadata.under_replicated = 4;
+    metadata.degraded = [(2, "it is in maintenance".to_owned())].into();
+    let results = ReconcileResults {
+        state: Some(state),
+        ..ReconcileResults::default()
+    };
+    let all = conditions(&results, 3, 3);
+    let data_safe = all.iter().find(|it| it.kind == DATA_SAFE);
+    assert_eq!(
+        data_safe.expect("the condition exists").message,
+        "4 partitions without all replicas in sync. Node 2 is degraded: it is in maintenance."
     );
 }

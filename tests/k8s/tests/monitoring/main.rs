@@ -1,8 +1,10 @@
 //! Every query of the alert rules and of the dashboard finds series in the metrics of running
 //! brokers. [`operator`] has the tests of the operator's alerts, [`backups`] those of the
-//! thresholds for the object store, [`mirrors`] those for mirrors, and [`outage`] those for absent series.
+//! thresholds for the object store, [`mirrors`] those for mirrors, [`degradation`] those for degraded nodes,
+//! and [`outage`] those for absent series.
 
 mod backups;
+mod degradation;
 mod mirrors;
 mod operator;
 mod outage;

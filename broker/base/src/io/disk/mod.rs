@@ -5,6 +5,7 @@ pub mod aligned;
 pub mod real;
 mod region;
 pub mod sim;
+pub mod sync_times;
 pub mod watched;
 
 use std::io::{self, IoSlice};

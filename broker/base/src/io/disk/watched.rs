@@ -1,5 +1,5 @@
-//! A disk that records which of its operations are running, so that a watchdog can notice a stall
-//! without touching the disk.
+//! A disk that records which of its operations are running, and how long its syncs take. So a watchdog can notice a
+//! slow or stalled disk without touching it.
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
@@ -12,6 +12,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 
+use super::sync_times::{SyncHistory, SyncSample, SyncTimes};
 use super::{DirEntry, Disk, DiskFile, OpenMode, PageWrite, ReadAt};
 use crate::io::clock::Clock;
 
@@ -41,6 +42,9 @@ struct Operations {
     running: BTreeMap<u64, (&'static str, Arc<Path>, Duration)>,
     started: u64,
     last_progress: Duration,
+    syncs: SyncHistory,
+    /// Whether a simulated delay stands for the time of the syncs, which then take none.
+    is_delayed: bool,
 }
 
 /// The running operations of a [`WatchedDisk`].
@@ -86,6 +90,13 @@ impl DiskMonitor {
         })
     }
 
+    /// `None` before the first sync. Never waits for the disk.
+    pub fn sync_times(&self) -> Option<SyncTimes> {
+        let waiting = self.oldest_operation().map(|it| it.without_progress);
+        let history = self.operations.lock().syncs.clone();
+        history.times(self.clock.monotonic(), waiting.unwrap_or_default())
+    }
+
     fn begin(self: &Arc<Self>, kind: &'static str, path: Arc<Path>) -> OperationGuard {
         let now = self.clock.monotonic();
         let mut operations = self.operations.lock();
@@ -98,9 +109,13 @@ impl DiskMonitor {
         }
     }
 
-    fn note_progress(&self) {
-        let now = self.clock.monotonic();
-        self.operations.lock().last_progress = now;
+    fn note_sync(&self, start: Duration, bytes: u64) {
+        let end = self.clock.monotonic();
+        let mut operations = self.operations.lock();
+        operations.last_progress = end;
+        if !operations.is_delayed {
+            operations.syncs.record(SyncSample { start, end, bytes });
+        }
     }
 }
 
@@ -196,11 +211,15 @@ impl Disk for WatchedDisk {
     }
 
     fn simulated_delay(&self) -> Option<BoxFuture<'static, ()>> {
-        let delay = self.disk.simulated_delay()?;
+        let delay = self.disk.simulated_delay();
+        self.monitor.operations.lock().is_delayed = delay.is_some();
+        let (delay, start) = (delay?, self.monitor.clock.monotonic());
         let running = self.monitor.begin("sync", Path::new("/").into());
         Some(Box::pin(async move {
             delay.await;
-            drop(running);
+            let (end, bytes) = (running.monitor.clock.monotonic(), 0);
+            let sample = SyncSample { start, end, bytes };
+            running.monitor.operations.lock().syncs.record(sample);
         }))
     }
 }
@@ -226,9 +245,10 @@ impl WatchedFile {
         } else {
             "sync"
         };
+        let start = self.monitor.clock.monotonic();
         self.watch(kind, sync)?;
         if bytes > 0 {
-            self.monitor.note_progress();
+            self.monitor.note_sync(start, bytes);
         }
         Ok(())
     }

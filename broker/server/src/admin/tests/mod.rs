@@ -6,6 +6,7 @@ mod damage;
 mod describe;
 mod drains;
 mod fixture;
+mod maintenance;
 mod members;
 mod nodes;
 mod partition_requests;

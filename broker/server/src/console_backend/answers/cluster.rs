@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use chronik_base::ids::NodeId;
 use chronik_console::facts::{
-    Cluster, Damage, Disk, DiskState, Drain, Node, NodeStatus, PartitionCounts, RaftRole,
-    Reassignment,
+    Cluster, Damage, Degradation, Disk, DiskState, Drain, Node, NodeStatus, PartitionCounts,
+    RaftRole, Reassignment,
 };
 use chronik_core::log::{DirState, LogDir};
 use chronik_core::metadata::{self, Membership as _, PartitionRegistration, VotingRole};
@@ -31,6 +31,10 @@ impl NodeBackend {
             voter: image.voting_role(node.id) == Some(VotingRole::Voter),
             drain: image.drain(node.id).map(|drain| Drain {
                 initial_replicas: drain.partitions,
+            }),
+            degradation: image.degradation(node.id).map(|it| Degradation {
+                is_maintenance: *it == metadata::Degradation::Maintenance,
+                description: it.to_string(),
             }),
             ..Node::default()
         };
@@ -72,10 +76,7 @@ impl NodeBackend {
         let replicas = self.broker.partitions.all();
         let mut disks: Vec<_> = self.broker.logs.dirs().iter().map(|it| disk(it)).collect();
         // The first directory has the metadata. Its stall takes the whole node out of service.
-        if let Some(first) = disks
-            .first_mut()
-            .filter(|_| *self.broker.withdrawn.borrow())
-        {
+        if let Some(first) = disks.first_mut().filter(|_| (self.is_disk_stalled)()) {
             first.state = DiskState::Stalled;
         }
         let traffic = self.traffic.lock();

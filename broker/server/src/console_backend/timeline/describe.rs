@@ -5,7 +5,8 @@ use std::fmt::Write as _;
 use chronik_base::ids::NodeId;
 use chronik_console::facts::{Event, EventKind, LeaderChange, Severity};
 use chronik_core::metadata::{
-    Command, ConfigResource, ElectionKind, Image, PartitionRegistration, TopicChange, topic_names,
+    Command, ConfigResource, Degradation, ElectionKind, Image, PartitionRegistration, TopicChange,
+    topic_names,
 };
 use chronik_core::raft::AppliedEntry;
 
@@ -43,6 +44,7 @@ pub(super) fn describe(entry: &AppliedEntry<'_>) -> Option<Event> {
     };
     let changes = PartitionChanges::between(entry.before, entry.after);
     let mut event = of_node(command, entry.before, entry.after)
+        .or_else(|| of_degradation(command, entry.before, entry.after))
         .or_else(|| of_partitions(command, &changes))
         .or_else(|| of_topic(command, entry.before))
         .or_else(|| of_backups(entry.before, entry.after))
@@ -144,6 +146,27 @@ fn of_node(command: &Command, before: &Image, after: &Image) -> Option<Event> {
         severity,
         Some(node),
         format!("Node {node} {what}"),
+    ))
+}
+
+fn of_degradation(command: &Command, before: &Image, after: &Image) -> Option<Event> {
+    use Severity::{Info, Warning};
+    let (Command::DegradeNode { node, .. } | Command::EndDegradation { node, .. }) = command else {
+        return None;
+    };
+    let (severity, what) = match (before.degradation(*node), after.degradation(*node)) {
+        (old, new) if old == new => return None,
+        (_, Some(Degradation::Maintenance)) => (Info, "is in maintenance".to_owned()),
+        (_, Some(cause)) => (Warning, format!("is degraded: {cause}")),
+        (Some(Degradation::Maintenance), None) => (Info, "is no longer in maintenance".to_owned()),
+        (_, None) => (Info, "is no longer degraded".to_owned()),
+    };
+    let summary = format!("Node {node} {what}");
+    Some(new_event(
+        EventKind::Degradation,
+        severity,
+        Some(*node),
+        summary,
     ))
 }
 

@@ -1,7 +1,7 @@
 use chronik_base::ids::NodeId;
 use chronik_base::io::clock::SystemClock;
 use chronik_core::metadata::testing::Cluster;
-use chronik_core::metadata::{BackupId, BackupRecord, Command};
+use chronik_core::metadata::{BackupId, BackupRecord, Command, Degradation};
 
 use super::*;
 
@@ -72,6 +72,29 @@ fn a_failover_is_told_in_order_and_without_commands_that_change_nothing() {
             "Node 2 caught up with 2 partitions",
             "Node 2 fell out of sync for 1 partition",
             "Node 2 caught up with 1 partition",
+        ]
+    );
+}
+
+#[test]
+fn degradation_and_maintenance_are_told_when_they_begin_and_end() {
+    let mut observed = ObservedCluster::new();
+    let node = NodeId::new(2);
+    let begin = |cause| Command::DegradeNode { node, cause };
+    let end = |is_manual| Command::EndDegradation { node, is_manual };
+    observed.apply(begin(Degradation::Unreliable { outages: 3 }));
+    observed.apply(end(false));
+    observed.apply(begin(Degradation::Maintenance));
+    observed.apply(begin(Degradation::Maintenance));
+    observed.apply(end(false));
+    observed.apply(end(true));
+    assert_eq!(
+        observed.summaries(),
+        [
+            "Node 2 is degraded: it has lost contact with the controller 3 times; 2 partitions got new leaders",
+            "Node 2 is no longer degraded",
+            "Node 2 is in maintenance",
+            "Node 2 is no longer in maintenance",
         ]
     );
 }

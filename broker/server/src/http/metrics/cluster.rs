@@ -5,14 +5,14 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use chronik_core::metadata::Image;
+use chronik_core::metadata::{Degradation, Image};
 use chronik_core::stream::{IsrCounters, Partition, ShrinkReason, TopicSettings as _};
 use chronik_kafka::Broker;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 
 use super::damage::encode_damage;
-use super::encode::{encode_by_reason, encode_counter, encode_gauge};
+use super::encode::{encode_by_reason, encode_counter, encode_gauge, encode_gauge_family};
 use super::rebalance::encode_rebalance;
 
 /// Collects values from the metadata image and from this node's replicas.
@@ -40,6 +40,7 @@ impl Collector for ClusterCollector {
         encode_controller(&broker, &image, &mut encoder)?;
         encode_rebalance(&image, &mut encoder)?;
         encode_damage(&image, &mut encoder)?;
+        encode_degradation(image.degradation(broker.node), &mut encoder)?;
         encode_isr_changes(broker.partitions.isr_counters(), &mut encoder)?;
         encode_replicas(&broker, &image, &mut encoder)
     }
@@ -113,6 +114,22 @@ fn encode_controller(
         encode_gauge(encoder, brokers, active_brokers as f64)?;
     }
     Ok(())
+}
+
+/// Every cause has a series, so that one that ends goes to 0 instead of disappearing.
+fn encode_degradation(
+    own: Option<&Degradation>,
+    encoder: &mut DescriptorEncoder<'_>,
+) -> fmt::Result {
+    let degraded = (
+        "chronik_node_degraded",
+        "1 while this node is degraded for this cause, otherwise 0",
+    );
+    let values = Degradation::NAMES.map(|cause| {
+        let is_cause = own.is_some_and(|it| it.name() == cause);
+        ([("cause", cause)], f64::from(u8::from(is_cause)))
+    });
+    encode_gauge_family(encoder, degraded, values.into_iter())
 }
 
 fn encode_isr_changes(counters: &IsrCounters, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
@@ -201,12 +218,17 @@ mod tests {
 
     use super::*;
 
-    /// Returns the reported number of partitions under their minimum ISR.
-    fn under_min_isr_count(broker: &TestBroker) -> String {
+    fn metrics_page(broker: &TestBroker) -> String {
         let mut registry = Registry::default();
         registry.register_collector(Box::new(ClusterCollector::new(&broker.broker)));
         let mut text = String::new();
         encode(&mut text, &registry).expect("writing to memory cannot fail");
+        text
+    }
+
+    /// Returns the reported number of partitions under their minimum ISR.
+    fn under_min_isr_count(broker: &TestBroker) -> String {
+        let text = metrics_page(broker);
         let line = text.lines().find_map(|line| {
             line.strip_prefix("kafka_server_replicamanager_underminisrpartitioncount ")
         });
@@ -250,5 +272,26 @@ mod tests {
             epoch,
         });
         assert_eq!(under_min_isr_count(&broker), "1.0");
+    }
+
+    #[tokio::test]
+    async fn a_node_reports_the_cause_of_its_degradation() {
+        let broker = TestBroker::start();
+        let causes_with = |value: &str| {
+            let page = metrics_page(&broker);
+            let mut causes = Degradation::NAMES.to_vec();
+            causes.retain(|cause| {
+                page.contains(&format!(
+                    "chronik_node_degraded{{cause=\"{cause}\"}} {value}"
+                ))
+            });
+            causes
+        };
+        assert_eq!(causes_with("0"), Degradation::NAMES);
+        broker.node.command(Command::DegradeNode {
+            node: broker.broker.node,
+            cause: Degradation::Maintenance,
+        });
+        assert_eq!(causes_with("1"), ["maintenance"]);
     }
 }

@@ -21,6 +21,7 @@ use crate::metadata::testing::{Cluster, InMemoryMetadata, ids, node};
 use crate::metadata::{Command, Image, MetadataPlane, Node, Outcome, Proposal, ProposeError};
 
 mod addresses;
+mod degradation;
 mod rebalance;
 mod stalled_disks;
 mod unclean;
@@ -144,6 +145,8 @@ fn heartbeat(id: i32) -> Heartbeat {
         disk_full: false,
         disk: DiskState::Working,
         time_ms: None,
+        syncs: None,
+        links: None,
     }
 }
 
@@ -234,6 +237,7 @@ fn a_fenced_node_that_is_heard_comes_back_once_it_knows_that_it_was_fenced() {
         harness.controller.heartbeat(&late, harness.now),
         HeartbeatReply::Alive {
             fenced: true,
+            degraded: false,
             reads_disk_state: true,
             clocks: ClockReport::default(),
             full_disks: FullDisks::new(),
@@ -279,6 +283,7 @@ fn a_heartbeat_of_another_registration_is_superseded_unless_it_is_newer_than_the
     };
     let alive = HeartbeatReply::Alive {
         fenced: false,
+        degraded: false,
         reads_disk_state: true,
         clocks: ClockReport::default(),
         full_disks: FullDisks::new(),
@@ -717,7 +722,10 @@ async fn a_node_is_kept_alive_by_its_heartbeats_and_fenced_without_them() {
         ControllerService::new(NodeId::FIRST, plane.clone(), ControllerOptions::default());
     assert_eq!(
         service.heartbeat(&heartbeat(1)),
-        HeartbeatReply::NotLeader { leader: None },
+        HeartbeatReply::NotLeader {
+            leader: None,
+            fenced: false
+        },
         "before it leads"
     );
     let (leadership, leads) = watch::channel(None);
@@ -735,8 +743,8 @@ async fn a_node_is_kept_alive_by_its_heartbeats_and_fenced_without_them() {
             send_heartbeats(
                 plane,
                 Arc::new(LocalHeartbeatLink(service)),
-                &node(1),
-                epoch,
+                &stalled_disks::SilentNodes,
+                (&node(1), epoch),
                 &options,
                 &stalled_disks::TestDisk::default(),
             )
@@ -768,8 +776,8 @@ async fn a_node_is_kept_alive_by_its_heartbeats_and_fenced_without_them() {
     let superseded = send_heartbeats(
         plane.clone(),
         Arc::new(LocalHeartbeatLink(service)),
-        &node(1),
-        epoch,
+        &stalled_disks::SilentNodes,
+        (&node(1), epoch),
         &options,
         &stalled_disks::TestDisk::default(),
     )

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::metadata::heartbeat::DiskState::{Recovering, Slow, Stalled, Working};
+use crate::metadata::heartbeat::{LinkFaults, SyncReport};
 
 #[derive(Default)]
 pub(super) struct TestDisk {
@@ -9,22 +10,42 @@ pub(super) struct TestDisk {
     is_fenced: AtomicBool,
 }
 
-impl LocalDisk for TestDisk {
-    fn is_full(&self) -> bool {
+impl LocalHealth for TestDisk {
+    fn is_disk_full(&self) -> bool {
         false
     }
 
-    fn state(&self) -> DiskState {
+    fn disk_state(&self) -> DiskState {
         *self.state.lock()
     }
 
-    fn set_fenced(&self, is_fenced: bool) {
+    fn sync_times(&self) -> Option<SyncReport> {
+        None
+    }
+
+    fn link_faults(&self) -> Option<LinkFaults> {
+        None
+    }
+
+    fn has_links(&self) -> bool {
+        false
+    }
+
+    fn set_standing(&self, is_fenced: bool, _: Option<Isolation>) {
         self.is_fenced.store(is_fenced, Ordering::Relaxed);
     }
 }
 
+pub(super) struct SilentNodes;
+
+impl NodeProber for SilentNodes {
+    fn probe_node<'a>(&'a self, _: &'a Node) -> ProbeFuture<'a> {
+        Box::pin(std::future::pending())
+    }
+}
+
 impl ControllerHarness {
-    fn with_replicas(replicas: &[i32]) -> Self {
+    pub(super) fn with_replicas(replicas: &[i32]) -> Self {
         let mut cluster = Cluster::of(3);
         cluster.create("t", 1, &[replicas], 1);
         let mut harness = Self::new(cluster);
@@ -145,12 +166,16 @@ impl HeartbeatLink for EarlierController {
                 fenced: received
                     .windows(2)
                     .any(|it| it[1].0 - it[0].0 > max_silence),
+                degraded: false,
                 full_disks: FullDisks::new(),
                 reads_disk_state: false,
                 clocks: ClockReport::default(),
             }
         } else {
-            HeartbeatReply::NotLeader { leader: None }
+            HeartbeatReply::NotLeader {
+                leader: None,
+                fenced: false,
+            }
         };
         Box::pin(std::future::ready(Ok(reply)))
     }
@@ -167,8 +192,8 @@ async fn a_stalled_node_finds_a_controller_of_an_earlier_release_and_gets_itself
     let heartbeats = send_heartbeats(
         plane,
         link.clone(),
-        &sender,
-        cluster.epoch(1),
+        &SilentNodes,
+        (&sender, cluster.epoch(1)),
         &options,
         &disk,
     );

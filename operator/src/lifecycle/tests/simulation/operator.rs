@@ -85,6 +85,7 @@ impl Simulation {
             leader,
             cluster_version: 1,
             members: self.members.iter().map(|(id, it)| (*id, *it)).collect(),
+            degraded: [].into(),
             stop_grant: self.grant.map(|(node, _, _)| StopGrant {
                 node,
                 obstacle: None,

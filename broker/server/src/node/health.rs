@@ -1,0 +1,106 @@
+//! What a node reports about its disks and links, and what it does when the cluster finds it unwell.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_core::log::LogDirs;
+use chronik_core::metadata::controller::{Isolation, LocalHealth};
+use chronik_core::metadata::heartbeat::{LinkFaults, SyncReport};
+use chronik_core::metadata::{DiskState, Membership as _, MetadataPlane as _};
+use chronik_core::raft::RaftNode;
+use chronik_core::stream::links::LinkMetrics;
+use chronik_core::stream::{ReplicaManager, watch_links};
+use parking_lot::Mutex;
+
+use super::tasks::TaskGroup;
+use super::{DiskWatchdog, Withdrawal, lifecycle};
+
+/// How often a degraded controller tries to hand over.
+const HAND_OVER_INTERVAL: Duration = Duration::from_secs(2);
+
+pub(super) struct NodeHealth {
+    pub(super) logs: Arc<LogDirs>,
+    /// Of the disk with the metadata.
+    pub(super) disk: Arc<DiskWatchdog>,
+    pub(super) further_disks: Vec<Arc<DiskWatchdog>>,
+    pub(super) link_metrics: LinkMetrics,
+    /// `None` until the node replicates.
+    pub(super) link_faults: Mutex<Option<LinkFaults>>,
+    pub(super) withdrawal: Arc<Withdrawal>,
+}
+
+impl LocalHealth for NodeHealth {
+    fn is_disk_full(&self) -> bool {
+        self.logs.is_full()
+    }
+
+    fn disk_state(&self) -> DiskState {
+        self.disk.state()
+    }
+
+    fn sync_times(&self) -> Option<SyncReport> {
+        // A further directory that has stalled is offline, so nothing waits for it.
+        let further = self.further_disks.iter();
+        let online = further.filter(|it| !it.state().keeps_fenced());
+        let times = online.chain([&self.disk]).filter_map(|it| it.sync_times());
+        let slowest = times.max_by_key(|it| (it.sustained, it.recent))?;
+        Some(SyncReport {
+            recent: slowest.recent,
+            sustained: slowest.sustained,
+            bytes_per_second: slowest.bytes_per_second,
+        })
+    }
+
+    fn link_faults(&self) -> Option<LinkFaults> {
+        self.link_faults.lock().clone()
+    }
+
+    fn has_links(&self) -> bool {
+        self.link_metrics.has_links()
+    }
+
+    fn set_standing(&self, is_fenced: bool, isolation: Option<Isolation>) {
+        self.withdrawal
+            .update(self.disk.state(), is_fenced, isolation);
+    }
+}
+
+impl NodeHealth {
+    /// Starts the tasks that watch the links, and hand over the Raft leadership.
+    pub(super) fn spawn(
+        self: Arc<Self>,
+        raft: Arc<RaftNode>,
+        partitions: Arc<ReplicaManager>,
+        tasks: &mut TaskGroup,
+    ) {
+        tasks.spawn("watch the links to followers", |stop| async move {
+            let report = |faults| *self.link_faults.lock() = Some(faults);
+            stop.run_until_cancelled(watch_links(&partitions, report))
+                .await;
+            Ok(())
+        });
+        tasks.spawn(
+            "hand over the Raft leadership while degraded",
+            |stop| async move {
+                stop.run_until_cancelled(hand_over_while_degraded(&raft))
+                    .await;
+                Ok(())
+            },
+        );
+    }
+}
+
+/// A degraded controller would slow down each change of the metadata, and blame the others for its network.
+async fn hand_over_while_degraded(raft: &RaftNode) {
+    loop {
+        tokio::time::sleep(HAND_OVER_INTERVAL).await;
+        let image = raft.image();
+        let has_healthy_successor = || {
+            let successor = raft.status().successor(&image);
+            successor.is_some_and(|it| !image.is_degraded(it))
+        };
+        if image.is_degraded(raft.node()) && has_healthy_successor() {
+            lifecycle::transfer_raft_leadership(raft).await;
+        }
+    }
+}
