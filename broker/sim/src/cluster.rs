@@ -231,6 +231,20 @@ impl Cluster {
         nodes
     }
 
+    /// Cuts all links of a machine.
+    pub(super) fn isolate(&self, isolated: i32) {
+        note!(self.env.trace, "node {isolated} is isolated");
+        let net = &self.env.net;
+        for machine in self
+            .machines
+            .iter()
+            .filter(|machine| machine.id != isolated)
+        {
+            net.cut(isolated, machine.id);
+            net.cut(machine.id, isolated);
+        }
+    }
+
     /// Reports all nodes that take themselves for a leader to the checker.
     pub(super) fn record_leaders(&self) {
         for node in self.serving_nodes() {
@@ -409,6 +423,9 @@ impl Cluster {
         }
         if let Some(fenced) = image.nodes().find(|node| node.fenced) {
             return Some(format!("node {} is fenced", fenced.id));
+        }
+        if let Some((node, cause)) = image.degraded_nodes().next() {
+            return Some(format!("node {node} is degraded: {cause}"));
         }
         for (id, plan) in self.partitions() {
             let name = format!("{}-{}", plan.name, id.partition);

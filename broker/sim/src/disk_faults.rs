@@ -11,7 +11,6 @@ use std::time::Duration;
 use chronik_base::ids::{LeaderEpoch, NodeId, TopicPartition};
 use chronik_base::io::disk::sim::Speed;
 use chronik_core::metadata::Membership as _;
-use chronik_core::stream::Acks;
 use futures::future::join_all;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
@@ -21,11 +20,9 @@ use tokio::time::{Instant, sleep};
 use super::cluster::Cluster;
 use super::machine::Machine;
 use super::nemesis::Nemesis;
-use super::network::Latency;
-use super::producers::Producer;
 use super::scenario::{Fault, Scenario};
-use super::trace::note;
-use super::{CONVERGENCE_TIMEOUT, wait_until_resolved};
+use super::trials::{self, SETTLE_TIME, write_to_each};
+use super::wait_until_resolved;
 
 /// The default of `chronik.disk.stall.timeout.ms`.
 const DEFAULT_TIMEOUT_MS: u64 = 5_000;
@@ -35,17 +32,14 @@ const RESUME_TIMEOUT: Duration = Duration::from_secs(15);
 const DELAYED_WRITE_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long all disks hang together.
 const COMMON_STALL: Duration = Duration::from_secs(20);
-/// Long enough for late messages to arrive, and for the controller to act on a fault that has ended.
-const SETTLE_TIME: Duration = Duration::from_secs(3);
 /// The Raft leadership may leave a node whose disk is slow. A split vote takes one more term.
 const MAX_NEW_TERMS: u64 = 3;
-const FIRST_PRODUCER_ID: u64 = 3_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Trial {
     /// The disks of a minority hang for good. Writes must resume.
     HungMinority,
-    /// One disk needs up to 3 s for everything. No partition may get another leader.
+    /// One disk needs up to 3 s for everything. Without health checks, no partition may get another leader.
     SlowDisk,
     /// All disks hang for a while. No partition may get another leader.
     CommonStall,
@@ -67,6 +61,10 @@ impl Default for DiskFaultPlan {
 }
 
 impl DiskFaultPlan {
+    pub(super) fn has_trial(self) -> bool {
+        self.trial.is_some()
+    }
+
     pub(super) fn setting(self) -> (&'static str, String) {
         let value = self.stall_timeout_ms.to_string();
         ("chronik.disk.stall.timeout.ms", value)
@@ -122,29 +120,19 @@ fn set_speeds(machines: &[Arc<Machine>], speed: Speed) {
 
 /// Runs the trial of the scenario, if it has one, and waits until the cluster has recovered.
 pub(super) async fn run_trial(cluster: &Arc<Cluster>) -> Result<(), String> {
-    let scenario = &cluster.env.scenario;
-    let Some(trial) = scenario.disk_faults.trial else {
+    let Some(trial) = cluster.env.scenario.disk_faults.trial else {
         return Ok(());
     };
-    // Late messages can get a node fenced, too.
-    cluster.env.net.set_latency(Latency {
-        late_one_in: 0,
-        ..scenario.latency
-    });
-    sleep(SETTLE_TIME).await;
-    wait_until_resolved(CONVERGENCE_TIMEOUT, || cluster.convergence_problem()).await?;
-    note!(cluster.env.trace, "trial {trial:?} begins");
-    let result = match trial {
-        Trial::HungMinority => hung_minority(cluster).await,
-        Trial::SlowDisk => without_elections(cluster, slow_disk(cluster)).await,
-        Trial::CommonStall => without_elections(cluster, common_stall(cluster)).await,
+    let fault = async {
+        match trial {
+            Trial::HungMinority => hung_minority(cluster).await,
+            Trial::SlowDisk if !cluster.env.scenario.health.is_disabled => slow_disk(cluster).await,
+            Trial::SlowDisk => without_elections(cluster, slow_disk(cluster)).await,
+            Trial::CommonStall => without_elections(cluster, common_stall(cluster)).await,
+        }
     };
-    result.map_err(|problem| format!("{trial:?}: {problem}"))?;
-    wait_until_resolved(CONVERGENCE_TIMEOUT, || cluster.convergence_problem())
-        .await
-        .map_err(|problem| format!("the cluster does not recover from {trial:?}: {problem}"))?;
+    trials::run(cluster, trial, fault).await?;
     cluster.env.trace.count("trials of disks", 1);
-    cluster.env.net.set_latency(scenario.latency);
     Ok(())
 }
 
@@ -205,10 +193,16 @@ async fn slow_disk(cluster: &Arc<Cluster>) -> Result<(), String> {
     Ok(())
 }
 
-/// The stalls begin up to 4 s apart, so that the first is reported before the last is noticed.
+/// The stalls begin up to 4 s apart, so that the first is reported before the last is noticed. With health checks it
+/// is 1 s: a disk that stalls while the others work for seconds is rightly degraded.
 async fn common_stall(cluster: &Arc<Cluster>) -> Result<(), String> {
     let end = Instant::now() + COMMON_STALL;
-    let spread_ms = if cluster.chance(50) { 1 } else { 4_000 };
+    let max_spread_ms = if cluster.env.scenario.health.is_disabled {
+        4_000
+    } else {
+        1_000
+    };
+    let spread_ms = if cluster.chance(50) { 1 } else { max_spread_ms };
     let stalls = cluster.machines.iter().map(|machine| async move {
         sleep(Duration::from_millis(cluster.rng.below(spread_ms))).await;
         machine.set_disk_speed(Speed::Hung);
@@ -251,27 +245,6 @@ fn all_partitions(cluster: &Cluster) -> Vec<TopicPartition> {
     cluster.partitions().into_iter().map(|(id, _)| id).collect()
 }
 
-/// Writes a batch with acks=all to each partition, all at once. Each `round` has new producers.
-async fn write_to_each(
-    cluster: &Arc<Cluster>,
-    partitions: &[TopicPartition],
-    round: u64,
-    timeout: Duration,
-) -> Result<(), String> {
-    let first_id = FIRST_PRODUCER_ID + round * partitions.len() as u64;
-    let writes = (first_id..)
-        .zip(partitions)
-        .map(|(id, partition)| async move {
-            let mut producer = Producer::new(cluster.clone(), id, Acks::All);
-            let write = producer.write_within(*partition, timeout);
-            match tokio::time::timeout(timeout, write).await {
-                Ok(true) => Ok(()),
-                _ => Err(format!("{partition:?} accepts no write within {timeout:?}")),
-            }
-        });
-    join_all(writes).await.into_iter().collect()
-}
-
 #[cfg(test)]
 mod tests {
     use chronik_base::testing::short_or_long;
@@ -293,8 +266,17 @@ mod tests {
         let count = count.map_or(short_or_long(1, 2), |text| {
             text.parse().expect("it is a number")
         });
-        for trial in [Trial::HungMinority, Trial::SlowDisk, Trial::CommonStall] {
-            let has_trial = |seed: &u64| trial_only(*seed).disk_faults.trial == Some(trial);
+        for (trial, is_health_disabled) in [
+            (Trial::HungMinority, false),
+            (Trial::SlowDisk, true),
+            (Trial::CommonStall, true),
+            (Trial::CommonStall, false),
+        ] {
+            let has_trial = |seed: &u64| {
+                let scenario = trial_only(*seed);
+                scenario.disk_faults.trial == Some(trial)
+                    && scenario.health.is_disabled == is_health_disabled
+            };
             for seed in (1_000..).filter(has_trial).take(count) {
                 let counts = assert_holds(seed, trial_only).counts;
                 assert_eq!(counts.get("trials of disks"), 1, "seed {seed}");

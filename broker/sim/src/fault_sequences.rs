@@ -227,7 +227,7 @@ impl Nemesis {
         sleep(isolation).await;
         match self.cluster.rng.below(4) {
             0 => self.kill_until_fenced(leader),
-            1 => self.isolate(leader.get()),
+            1 => self.cluster.isolate(leader.get()),
             _ => {
                 self.transfer_leadership(id, self.random_node_of(&followers))
                     .await?;

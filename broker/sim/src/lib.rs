@@ -17,6 +17,8 @@
 //! - `absences`: runs in which a node is away for longer than records and producers are kept
 //! - `wrong_clock`: one node's clock is far off, and records must expire by the true time
 //! - `disk_faults`: disks that are slow or hang, and what the cluster must do then
+//! - `sick_nodes`: nodes that are slow, half reachable or flapping, and the writes that must succeed meanwhile
+//! - `trials`: how those two check the reaction to a single fault
 //! - `data_dirs`: nodes with several data directories, which fail and exchange replicas
 //! - `damage`: runs in which synced files are damaged
 //! - `coordinators`: runs with transactions and groups, which have their own load and rules
@@ -49,8 +51,10 @@ mod panics;
 mod producers;
 mod requests;
 mod scenario;
+mod sick_nodes;
 mod tests;
 mod trace;
+mod trials;
 mod views;
 mod voters;
 mod wrong_clock;
@@ -235,6 +239,7 @@ async fn run_workload(cluster: &Arc<Cluster>) -> Result<(), String> {
         cluster.create_topic(plan).await;
     }
     disk_faults::run_trial(cluster).await?;
+    sick_nodes::run_trial(cluster).await?;
     tokio::select! {
         biased;
         Err(violation) = wrong_clock::run(cluster) => Err(violation),
@@ -305,6 +310,7 @@ async fn wait_for_recovery(cluster: &Cluster, nemesis: &Nemesis) -> Result<(), S
     let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
     loop {
         let has_no_drains = nemesis.cancel_drains().await;
+        nemesis.end_maintenance().await;
         // A fault that began earlier may still be active.
         nemesis.end_faults();
         if cluster.env.scenario.damage.is_some() {

@@ -486,6 +486,7 @@ impl Machine {
         let coordinators = scenario.coordinators.iter();
         let settings =
             (settings.into_iter()).chain(coordinators.flat_map(CoordinatorPlan::settings));
+        let settings = settings.chain(scenario.health.settings());
         let settings = settings.chain(scenario.expiry_settings());
         let settings = settings.chain(scenario.damage_settings());
         let settings = settings.chain(store.into_iter().flat_map(BucketAccess::settings));

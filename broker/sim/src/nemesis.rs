@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chronik_base::ids::{NodeId, Offset, TopicPartition};
 use chronik_core::log::LogOffsets;
-use chronik_core::metadata::{Command, ConfigResource, ElectionKind, Move, Outcome};
+use chronik_core::metadata::{Command, ConfigResource, Degradation, ElectionKind, Move, Outcome};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -15,6 +15,7 @@ use super::coordinators::plan::SCRATCH_TOPIC;
 use super::damage::DamageState;
 use super::network::Latency;
 use super::scenario::{CleanupPolicy, Fault, TopicPlan};
+use super::sick_nodes::maintenance;
 use super::trace::note;
 use super::voters::VoterChanges;
 
@@ -111,9 +112,10 @@ impl Nemesis {
                 }
             }
             Fault::Isolate => {
-                self.isolate(cluster.random_machine().id);
+                self.cluster.isolate(cluster.random_machine().id);
                 self.after_random_delay(max_outage_ms, |nemesis| nemesis.cluster.env.net.heal());
             }
+            Fault::BlockedPort => self.block_port(),
             Fault::LateMessages => {
                 let normal = cluster.env.scenario.latency;
                 cluster.env.net.set_latency(Latency {
@@ -150,6 +152,7 @@ impl Nemesis {
             Fault::Reassign
             | Fault::CancelReassignments
             | Fault::Drain
+            | Fault::Maintenance
             | Fault::Voters
             | Fault::PreferredLeaders
             | Fault::RecreateTopic
@@ -175,21 +178,6 @@ impl Nemesis {
             sleep(delay).await;
             function(&nemesis);
         });
-    }
-
-    /// Cuts all links of a machine.
-    pub(super) fn isolate(&self, isolated: i32) {
-        note!(self.cluster.env.trace, "node {isolated} is isolated");
-        let net = &self.cluster.env.net;
-        for machine in self
-            .cluster
-            .machines
-            .iter()
-            .filter(|machine| machine.id != isolated)
-        {
-            net.cut(isolated, machine.id);
-            net.cut(machine.id, isolated);
-        }
     }
 
     fn wipe_random_machine(&self) {
@@ -238,6 +226,7 @@ impl Nemesis {
             Fault::CancelReassignments => Command::CancelReassignment(all_partitions()),
             Fault::Drain if cluster.chance(50) => Command::BeginDrain(node),
             Fault::Drain => Command::CancelDrain(node),
+            Fault::Maintenance => maintenance(node, cluster.chance(50)),
             Fault::PreferredLeaders => Command::ElectLeaders {
                 kind: ElectionKind::Preferred,
                 partitions: all_partitions(),
@@ -358,6 +347,18 @@ impl Nemesis {
             if !machine.is_running() {
                 machine.restart_in(0);
             }
+        }
+    }
+
+    /// Ends the maintenance of all nodes. Any other degraded node must return by itself.
+    pub(super) async fn end_maintenance(&self) {
+        let Some(image) = self.cluster.newest_image() else {
+            return;
+        };
+        let degraded = image.degraded_nodes();
+        let nodes = degraded.filter(|(_, cause)| **cause == Degradation::Maintenance);
+        for node in nodes.map(|(node, _)| node).collect::<Vec<_>>() {
+            self.cluster.propose(maintenance(node, false)).await;
         }
     }
 

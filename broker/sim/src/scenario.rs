@@ -16,6 +16,7 @@ use super::fault_sequences::FaultSequence;
 use super::mirroring::MirrorPlan;
 use super::network::Latency;
 use super::object_storage::StorePlan;
+use super::sick_nodes::HealthPlan;
 
 /// A fault, or an operation of an administrator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,6 +32,8 @@ pub(super) enum Fault {
     Cut,
     OneWayCut,
     Isolate,
+    /// Replication fails between one node and all others.
+    BlockedPort,
     LateMessages,
     SlowDisk,
     /// All operations of a disk are slow or hang, or those of all disks.
@@ -48,6 +51,7 @@ pub(super) enum Fault {
     Reassign,
     CancelReassignments,
     Drain,
+    Maintenance,
     Voters,
     PreferredLeaders,
     RecreateTopic,
@@ -139,6 +143,7 @@ pub(super) struct Scenario {
     pub(super) faults: Vec<Fault>,
     pub(super) fault_sequence: Option<FaultSequence>,
     pub(super) disk_faults: DiskFaultPlan,
+    pub(super) health: HealthPlan,
     /// How many data directories each node has beside the one with the metadata.
     pub(super) further_dirs: usize,
     /// If set, transactions and groups are the load, instead of `producers` and `consumers`.
@@ -165,6 +170,7 @@ impl Scenario {
         scenario.draw_replication_options(seed);
         scenario.draw_data_dirs(seed);
         scenario.draw_wrong_clock(seed);
+        scenario.draw_sick_nodes(seed);
         scenario
     }
 
@@ -233,6 +239,7 @@ impl Scenario {
             faults,
             fault_sequence: None,
             disk_faults: DiskFaultPlan::default(),
+            health: HealthPlan::default(),
             further_dirs: 0,
             coordinators: None,
             has_key_writers: false,

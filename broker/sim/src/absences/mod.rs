@@ -111,7 +111,7 @@ impl Nemesis {
         // Again and again, because the end of another fault would bring it back.
         while Instant::now() < returns_at {
             if is_cut_off {
-                self.isolate(machine.id);
+                self.cluster.isolate(machine.id);
             } else if is_orderly && machine.serving_node().is_some() {
                 machine.stop();
             } else if machine.is_running() {

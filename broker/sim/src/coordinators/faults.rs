@@ -59,7 +59,7 @@ impl Nemesis {
                 machine.restart_in(cluster.rng.below(1_000));
             }
             Fault::IsolateCoordinator => {
-                self.isolate(leader);
+                self.cluster.isolate(leader);
                 sleep(self.random_duration(500, 3_000)).await;
                 cluster.env.net.heal();
             }
