@@ -6,6 +6,7 @@
 #   launch ID      starts the node in the background, with its output in $dir/ID/log
 #   is_ready ID    whether the node serves clients
 nodes=1 dir=${TMPDIR:-/tmp}/chronik-$(basename "$0") base_port=9092 fsync=0 tls=0 wipe=0 settings=() log_dirs=()
+hosts=(127.0.0.1 127.0.0.1 127.0.0.1)
 # Only a node that hangs needs this many seconds to start or to stop.
 patience=180
 
@@ -20,6 +21,7 @@ $name kill|stop|start N   one node: SIGKILL, SIGTERM, start
 Each command takes --dir D, the directory of the nodes. A cluster uses 100 ports from P on.
 With --tls each node has a second listener, and up prints that as the bootstrap, and its certificate as ca.
 With --log-dirs A[,B...], once for each node, up puts the data elsewhere. --wipe does not delete it there.
+With --hosts A,B,C, up runs each node in the network namespace of that name, which must also be its DNS name. Not with --tls.
 END
   exit 2
 }
@@ -37,13 +39,21 @@ node_ids() {
   for path in "$dir"/[1-9]; do [[ ! -d $path ]] || echo "${path##*/}"; done
 }
 
+has_namespaces() { [[ ${hosts[0]} != 127.0.0.1 ]]; }
+
+# Replaces this shell by a command on the host of a node.
+exec_on_host() { # ID COMMAND...
+  if has_namespaces; then exec ip netns exec "${hosts[$1 - 1]}" "${@:2}"; fi
+  exec "${@:2}"
+}
+
 client_port() { echo "$((base_port + $1 - 1))"; }
 
 tls_port() { echo "$(($(client_port "$1") + 20))"; }
 
 client_listeners() {
   local listeners
-  listeners=PLAINTEXT://127.0.0.1:$(client_port "$1")
+  listeners=PLAINTEXT://${hosts[$1 - 1]}:$(client_port "$1")
   if ((tls)); then listeners+=,SSL://127.0.0.1:$(tls_port "$1"); fi
   echo "$listeners"
 }
@@ -75,7 +85,7 @@ start_node() {
   local port
   port=$(client_port "$1")
   # Another process that answers there would be taken for the node.
-  if (: <>"/dev/tcp/127.0.0.1/$port") 2>/dev/null; then fail "port $port is in use"; fi
+  if (: <>"/dev/tcp/${hosts[$1 - 1]}/$port") 2>/dev/null; then fail "port $port is in use"; fi
   launch "$1"
   echo $! >"$dir/$1/pid"
 }
@@ -108,10 +118,11 @@ up() {
   local id bootstrap='' port=client_port
   [[ $nodes == [13] ]] || usage
   ((${#log_dirs[@]} == 0 || ${#log_dirs[@]} == nodes)) || usage
+  if has_namespaces; then ((${#hosts[@]} == nodes && !tls)) || usage; fi
   [[ -z $(pids) ]] || fail "already up: $(pids)"
   trap '(($? == 0)) || down' EXIT
   mkdir -p "$dir"
-  echo "$nodes $base_port" >"$dir/cluster"
+  printf '%s\n' "$nodes $base_port" "${hosts[*]}" >"$dir/cluster"
   if ((tls)); then
     create_certificate
     settings=("ssl.keystore.location=$dir/store.pem" "${settings[@]}") port=tls_port
@@ -125,7 +136,7 @@ up() {
   for ((id = 1; id <= nodes; id++)); do start_node "$id"; done
   for ((id = 1; id <= nodes; id++)); do
     wait_until_ready "$id"
-    bootstrap+=${bootstrap:+,}127.0.0.1:$("$port" "$id")
+    bootstrap+=${bootstrap:+,}${hosts[id - 1]}:$("$port" "$id")
   done
   echo "bootstrap $bootstrap"
   echo "pids $(pids)"
@@ -156,6 +167,7 @@ main() {
     --base-port) base_port=${2:?} && shift ;;
     --set) settings+=("${2:?}") && shift ;;
     --log-dirs) log_dirs+=("${2:?}") && shift ;;
+    --hosts) IFS=, read -ra hosts <<<"${2:?}" && shift ;;
     --fsync) fsync=1 ;;
     --tls) tls=1 ;;
     --wipe) wipe=1 ;;
@@ -171,7 +183,7 @@ main() {
   kill/?) signal_node "$node" KILL && wait_until_stopped "$node" ;;
   stop/?) signal_node "$node" TERM && wait_until_stopped "$node" ;;
   start/?)
-    read -r nodes base_port <"$dir/cluster"
+    { read -r nodes base_port && read -ra hosts; } <"$dir/cluster"
     start_node "$node"
     wait_until_ready "$node"
     ;;

@@ -11,7 +11,7 @@ from step import REMOVED_VARIABLES, Step
 
 ROOT = Path(__file__).resolve().parents[2]
 STEPS = plan.all_steps(ROOT, Path("/cache"), "/lab")
-BENCH_PROGRAMS = "tests/bench/peer/cmd/"
+BENCH_PROGRAMS = ("tests/bench/peer/cmd/", "tests/bench/outages/")
 
 
 def dependents(path: str) -> set[str]:

@@ -1,0 +1,149 @@
+"""Three nodes of Chronik or Apache Kafka on the hosts of the network, and what an administrator asks them."""
+
+import contextlib
+import json
+import re
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from functools import partial
+from http.client import HTTPConnection
+from pathlib import Path
+
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, TopicPartition
+from confluent_kafka.admin import AdminClient
+from confluent_kafka.cimpl import NewTopic
+from harness import CHRONIK, HERE, KAFKA, TIMEOUT_SECONDS, run, wait_until
+
+from .network import NODES, host_name
+
+BASE_PORT = 9092
+BOOTSTRAP = ",".join(f"{host_name(node)}:{BASE_PORT + node - 1}" for node in NODES)
+# The ports of `side`, as offsets from a node's client port.
+HTTP_OFFSET, WAL_OFFSET = 50, 70
+VOLUME = HERE / "../disk/volume"
+COORDINATOR_ERRORS = (
+    KafkaError.NOT_COORDINATOR,
+    KafkaError.COORDINATOR_LOAD_IN_PROGRESS,
+    KafkaError.COORDINATOR_NOT_AVAILABLE,
+)
+
+
+def is_chronik_controller(_folder: Path, node: int) -> bool:
+    with contextlib.closing(HTTPConnection(host_name(node), BASE_PORT + node - 1 + HTTP_OFFSET, timeout=30)) as http:
+        http.request("GET", "/metrics")
+        metrics = http.getresponse().read().decode()
+    return re.search(r"^kafka_controller_kafkacontroller_activecontrollercount 1", metrics, re.MULTILINE) is not None
+
+
+def is_kafka_controller(data_directory: Path, node: int) -> bool:
+    return bool(json.loads((data_directory / "__cluster_metadata-0/quorum-state").read_text())["leaderId"] == node)
+
+
+@dataclass(frozen=True)
+class Side:
+    name: str
+    script: Path
+    # From a node's client port to the one on which records are replicated.
+    replication_offset: int
+    is_controller: Callable[[Path, int], bool]
+
+
+CHRONIK_SIDE = Side("Chronik", CHRONIK, WAL_OFFSET, is_chronik_controller)
+KAFKA_SIDE = Side("Kafka", KAFKA, 0, is_kafka_controller)
+
+
+class Brokers:
+    def __init__(self, side: Side, folder: Path) -> None:
+        self.side, self.folder = side, folder
+        self.admin = AdminClient({"bootstrap.servers": BOOTSTRAP, "log_level": 0})
+
+    def command(self, *arguments: str) -> list[str]:
+        return [str(self.side.script), *arguments, "--dir", str(self.folder)]
+
+    def replication_ports(self) -> list[int]:
+        return [BASE_PORT + node - 1 + self.side.replication_offset for node in NODES]
+
+    def volume(self, node: int) -> Path:
+        return self.folder / f"disk{node}"
+
+    def data_directory(self, node: int) -> Path:
+        return self.volume(node) / "data"
+
+    def controller(self) -> int | None:
+        return next((node for node in NODES if self.side.is_controller(self.data_directory(node), node)), None)
+
+    def create_topic(self, name: str, replicas: list[list[int]]) -> None:
+        self.admin.create_topics([NewTopic(name, len(replicas), replica_assignment=replicas)])[name].result()
+        self.wait_until_in_sync(name)
+
+    def partitions(self, topic: str) -> list[tuple[int, list[int]]]:
+        """The leader and the ISR of each partition. Empty if the node that was asked does not answer in time."""
+        try:
+            partitions = self.admin.list_topics(topic, timeout=2).topics[topic].partitions
+        except KafkaException as error:
+            if error.args[0].code() not in (KafkaError._TIMED_OUT, KafkaError._TRANSPORT):
+                raise
+            return []
+        return [(it.leader, it.isrs) for _, it in sorted(partitions.items())]
+
+    def isr_sizes(self, topic: str) -> set[int]:
+        return {len(isr) for _, isr in self.partitions(topic)}
+
+    def wait_until_in_sync(self, topic: str) -> None:
+        wait_until(f"all replicas of {topic}", lambda: self.isr_sizes(topic) == {len(NODES)})
+
+    def coordinator(self, group: str) -> int | None:
+        """`None` while the coordinator starts."""
+        try:
+            description = self.admin.describe_consumer_groups([group], request_timeout=TIMEOUT_SECONDS)[group].result()
+        except KafkaException as error:
+            if error.args[0].code() not in COORDINATOR_ERRORS:
+                raise
+            return None
+        return int(description.coordinator.id)
+
+    def has_coordinator(self, group: str) -> bool:
+        return self.coordinator(group) is not None
+
+    def group_name(self, prefix: str, coordinators: list[int]) -> str:
+        """The name of a group that one of these nodes coordinates."""
+        for name in (f"{prefix}-{number}" for number in range(100)):
+            wait_until(f"the coordinator of {name}", partial(self.has_coordinator, name))
+            if self.coordinator(name) in coordinators:
+                return name
+        raise RuntimeError(f"nodes {coordinators} coordinate no group")
+
+    def read_keys(self, topic: str, partition_count: int) -> set[str]:
+        """The keys of all records, as a new consumer gets them."""
+        consumer = Consumer({"bootstrap.servers": BOOTSTRAP, "group.id": "check", "enable.partition.eof": True})
+        with contextlib.closing(consumer):
+            consumer.assign([TopicPartition(topic, it, OFFSET_BEGINNING) for it in range(partition_count)])
+            keys: set[str] = set()
+            ended: set[int | None] = set()
+            while len(ended) < partition_count:
+                if (message := consumer.poll(TIMEOUT_SECONDS)) is None:
+                    raise TimeoutError(f"the end of {topic} can't be read")
+                if (error := message.error()) is None:
+                    keys.add((message.key() or b"").decode())
+                elif error.code() == KafkaError._PARTITION_EOF:
+                    ended.add(message.partition())
+                else:
+                    raise KafkaException(error)
+            return keys
+
+
+@contextlib.contextmanager
+def running(side: Side, folder: Path, has_volumes: bool) -> Iterator[Brokers]:
+    brokers = Brokers(side, folder)
+    with contextlib.ExitStack() as stack:
+        flags = ["--nodes", "3", "--base-port", str(BASE_PORT), "--hosts", ",".join(map(host_name, NODES))]
+        for node in NODES:
+            if has_volumes:
+                stack.callback(run, VOLUME, "down", brokers.volume(node))
+                run(VOLUME, "up", brokers.volume(node))
+            flags += ["--log-dirs", str(brokers.data_directory(node))]
+        # Not `down --wipe`, which would remove the logs.
+        for node in NODES:
+            stack.callback(run, *brokers.command("kill", str(node)))
+        run(*brokers.command("up", *flags))
+        yield brokers
