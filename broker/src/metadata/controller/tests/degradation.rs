@@ -10,7 +10,7 @@ enum Report {
     Well,
     Silent,
     Starting,
-    /// Its heartbeats arrive 400 ms apart.
+    /// Its heartbeats arrive 600 ms apart, which is not late yet.
     Delayed,
     SyncMs(u64),
     Links(LinkFault, &'static [i32]),
@@ -41,7 +41,7 @@ impl ControllerHarness {
                 self.probe_results.remove(&id);
                 return;
             }
-            Delayed if self.now.as_millis() % 400 >= 50 => return,
+            Delayed if self.now.as_millis() % 600 >= 50 => return,
             Well | Delayed => (2, Some(LinkFaults::new())),
             Starting => (2, None),
             SyncMs(time) => (time, Some(LinkFaults::new())),
