@@ -220,6 +220,11 @@ mod tests {
     }
 
     #[test]
+    fn a_follower_is_repaired_although_the_leaders_batches_fit_into_none_of_its_old_segments() {
+        assert_holds(83_900_028, Scenario::with_accidents);
+    }
+
+    #[test]
     fn a_leftover_that_displaces_segments_is_found() {
         let bug = PlantedBug::LeftoverEndsLog;
         assert_found_by_pinned_seeds(&[bug], Scenario::with_accidents, &[FINDING_SEED]);

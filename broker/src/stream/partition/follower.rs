@@ -78,9 +78,12 @@ impl Partition {
             // The next session compares the corrected history.
             return Err(RejectReason::NotYetKnown);
         }
-        if let Some(end) = self.proven_end(resume_point) {
+        let unproven =
+            (self.proven_end(resume_point)).map(|it| (it, TruncationReason::Uncommitted));
+        let recopied = || Some((self.take_recopy_request()?, TruncationReason::Recopy));
+        if let Some((end, reason)) = unproven.or_else(recopied) {
             // The next session resumes there.
-            let truncated = self.log.truncate_to(end, TruncationReason::Uncommitted);
+            let truncated = self.log.truncate_to(end, reason);
             self.log_changed();
             truncated.map_err(|error| FollowerLogError::from(error).reject_reason())?;
             return Err(RejectReason::NotYetKnown);

@@ -4,7 +4,7 @@
 
 use std::ops::Range;
 
-use chronik_base::ids::{LeaderEpoch, Offset};
+use chronik_base::ids::{LeaderEpoch, Offset, PartitionEpoch};
 use chronik_base::io::rate_limited_log::RateLimitedLog;
 
 use super::Partition;
@@ -42,6 +42,10 @@ pub(super) struct IntegrityState {
     has_marked_stale: bool,
     /// Committed records that the leader lacks.
     conflict: Option<Range<Offset>>,
+    /// The registration's.
+    partition_epoch: Option<PartitionEpoch>,
+    /// From where the next session copies the log again. It holds only for this registration.
+    recopy_from: Option<Offset>,
 }
 
 impl IntegrityState {
@@ -77,6 +81,12 @@ impl Partition {
         // A mirror has the epochs of another cluster.
         if (is_new_leader || state.epoch.is_none()) && registration.mirror.is_none() {
             self.check_last_epoch(registration.leader_epoch);
+        }
+        let partition_epoch = Some(registration.partition_epoch);
+        if std::mem::replace(&mut state.integrity.partition_epoch, partition_epoch)
+            != partition_epoch
+        {
+            state.integrity.recopy_from = None;
         }
         state.integrity.unclean_epoch = registration.unclean_epoch;
         state.integrity.has_reported_may_lack_end = registration.may_lack_end(self.node);
@@ -337,6 +347,31 @@ impl Partition {
         let exact = end.max(leader.purged_end)..point.truncate_to;
         let is_replaced = !was_mirror && !own.earlier_than(&point.epochs, exact).is_empty();
         (end < point.truncate_to && (is_replaced || self.may_lack_end())).then_some(end)
+    }
+
+    /// Whether this replica follows a leader that has all its committed records.
+    pub(in crate::stream) fn is_streaming(&self) -> bool {
+        let mut state = self.state.lock();
+        (state.follower_mut()).is_some_and(|it| it.streaming.is_some())
+    }
+
+    /// Ends the session, so that the next one copies the log again from an offset. It must be a new session that
+    /// truncates, because the leader counts on what this one has acknowledged. Blocks.
+    pub(in crate::stream) fn request_recopy(&self, from: Offset, epoch: PartitionEpoch) {
+        let mut session = self.session.lock();
+        let mut state = self.state.lock();
+        if state.integrity.partition_epoch == Some(epoch)
+            && let Some(streaming) = state.follower_mut().and_then(|it| it.streaming.take())
+        {
+            state.integrity.recopy_from = Some(from);
+            drop(state);
+            session.close();
+            streaming.reject(self.id, RejectReason::NotYetKnown);
+        }
+    }
+
+    pub(super) fn take_recopy_request(&self) -> Option<Offset> {
+        self.state.lock().integrity.recopy_from.take()
     }
 
     /// Whether a log that may be an old copy lacks tombstones that its leader has purged. The leader exempts

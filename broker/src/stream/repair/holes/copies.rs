@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::{Repair, RepairError};
 use crate::log::{LogPiece, SegmentHoles};
+use crate::metadata::PartitionRegistration;
 use crate::stream::repair::sources::{Place, Source, runs_of_holes, source_of};
 
 /// After this time a source is read again, because its records may have been replaced.
@@ -140,6 +141,46 @@ impl Repair<'_> {
             }
         }
         repaired
+    }
+
+    /// Whether this follower should drop its log from a hole on, and copy that part again. That is so if old
+    /// copies of its files have the segment boundaries of a history that was never committed, so that the leader's
+    /// batches fit into no segment. No last copy is lost: this replica is not eligible, and all the leader's
+    /// records that would replace its own are read first.
+    pub(super) async fn leader_has_other_batches(
+        &self,
+        registration: &PartitionRegistration,
+        mismatches: &[Mismatch],
+        from: Offset,
+    ) -> Result<bool, RepairError> {
+        let is_leader = |it: &&Source| {
+            it.node()
+                .is_some_and(|it| Some(it.0) == registration.leader)
+        };
+        let Some(leader) = self.sources.iter().find(is_leader) else {
+            return Ok(false);
+        };
+        let node = self.repairs.manager.node;
+        let differs = |it: &Mismatch| it.node == leader.node() && it.offsets.contains(&from);
+        let is_spare = registration.is_too_damaged_to_join(node) && !registration.is_eligible(node);
+        if !(mismatches.iter().any(differs)
+            && is_spare
+            && registration.mirror.is_none()
+            && leader.log.holes.is_empty()
+            && leader.log.offsets.start <= from
+            && self.partition.is_streaming())
+        {
+            return Ok(false);
+        }
+        let (mut next, end) = (from, leader.log.offsets.end);
+        while next < end {
+            let piece = self.read(leader, next..end).await?;
+            if piece.end <= next {
+                return Ok(false);
+            }
+            next = piece.end;
+        }
+        Ok(true)
     }
 
     async fn read(&self, source: &Source, offsets: Range<Offset>) -> Result<LogPiece, RepairError> {

@@ -208,6 +208,19 @@ impl Repairs {
             log.set_unrepairable(false);
             return Ok(false);
         };
+        if repair
+            .leader_has_other_batches(registration, mismatches, lacking.start)
+            .await?
+        {
+            let (from, epoch) = (lacking.start, registration.partition_epoch);
+            tracing::warn!(topic = %partition.topic(), partition = %partition.index(), %from, "the leader's batches don't fit into the damaged segments, so the rest of the log is copied again");
+            on_disk(partition, move |it| {
+                it.request_recopy(from, epoch);
+                Ok(())
+            })
+            .await?;
+            return Ok(false);
+        }
         // Skipped once the log is marked unrepairable, or each retry would download the same batches.
         if !log.is_unrepairable() {
             match repair.split_a_hole(&segments).await {
