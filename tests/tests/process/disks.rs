@@ -205,7 +205,8 @@ async fn no_write_waits_for_a_slow_disk_although_its_node_leads_and_is_the_contr
     let Some(volumes) = three_volumes() else {
         return;
     };
-    let (cluster, load) = start_cluster(&volumes, &[SHORT_RECOVERY]).await;
+    // With a recovery time as short as one sync, the node could return between two of them.
+    let (cluster, load) = start_cluster(&volumes, &[]).await;
     let sick = cluster.raft_leader(&ALL_NODES);
     move_leaders_to(&cluster, sick);
     let slow = volumes[sick].slow_down(Duration::from_secs(1));
