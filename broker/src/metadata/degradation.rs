@@ -1,7 +1,7 @@
 //! Nodes that run, but on which no application should wait. `docs/decisions/0040-degraded-nodes.md` has the reasons.
 //!
-//! A degraded node leads only what no other replica can, and is only in the ISRs that need it. It goes on
-//! replicating, so it can fill an ISR as soon as another node fails.
+//! A degraded node is elected leader only if no healthy replica is eligible, and stays in an ISR only if that would
+//! otherwise be too small. It keeps replicating, so it can rejoin quickly when another node fails.
 
 use std::fmt;
 use std::time::Duration;
