@@ -33,7 +33,7 @@ jobs:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}
       - uses: ./.github/actions/rust
-        with: {packages: e2fsprogs fuse3 iproute2 kcat libfuse3-dev pkg-config xfsprogs}
+        with: {packages: e2fsprogs fuse3 iproute2 kcat libfuse3-dev nftables pkg-config xfsprogs}
       # As root, because the tests with network namespaces, cgroups and failing disks are skipped otherwise.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make "$TARGET" JOBS=4
         env:

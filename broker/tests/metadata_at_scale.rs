@@ -11,6 +11,7 @@ use chronik_base::io::clock::SystemClock;
 use chronik_base::io::disk::real::RealDisk;
 use chronik_base::io::grpc;
 use chronik_base::io::net::Network as _;
+use chronik_base::io::net::TimeoutScale;
 use chronik_base::io::net::real::RealNetwork;
 use chronik_base::io::rng::Rng;
 use chronik_core::metadata::controller::drain_planner::next_drain_moves;
@@ -310,6 +311,7 @@ fn start(folder: &Path) -> Arc<RaftNode> {
         node: NodeId::new(0),
         directory: uuid::Uuid::from_u128(1),
         address: String::new(),
+        timeout_scale: TimeoutScale::default(),
     };
     let options = options(local, folder);
     RaftNode::form(&options, ClusterVersion::NEWEST).expect("the directory is empty");
@@ -434,6 +436,7 @@ async fn start_voter(cluster: &BootstrapPeers, at: usize, folder: &Path) -> Arc<
         node: id,
         directory: uuid::Uuid::from_u128(at as u128 + 1),
         address,
+        timeout_scale: TimeoutScale::default(),
     };
     let options = options(local.clone(), folder);
     let (network, rng) = (options.network.clone(), options.rng.clone());

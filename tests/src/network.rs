@@ -3,7 +3,7 @@
 //!
 //! Each host is a network namespace, and all are on one bridge. To disconnect two hosts, each gets
 //! a wrong hardware address for the other one: packets are lost silently, as when a cable behind a
-//! switch is pulled. Needs root and iproute2.
+//! switch is pulled. Needs root and iproute2, and to drop only some packets, nftables.
 
 use std::process::{Command, Stdio};
 
@@ -48,6 +48,22 @@ impl Network {
         ip(&["link", "set", &bridge(number), "up"]);
         for host in 0..host_count {
             network.add_host(host);
+        }
+        Some(network)
+    }
+
+    /// Like `new`, for a test that calls `drop_packets`.
+    pub fn with_filters(host_count: usize) -> Option<Self> {
+        let network = Self::new(host_count)?;
+        if !try_ip(&[
+            "netns",
+            "exec",
+            &network.namespace(0),
+            "nft",
+            "add table ip faults",
+        ]) {
+            crate::skip("needs nftables");
+            return None;
         }
         Some(network)
     }
@@ -110,6 +126,33 @@ impl Network {
         let verb = if is_blocked { "add" } else { "delete" };
         let rule = ["to", &address, "ipproto", "tcp", "dport", port, "blackhole"];
         ip(&[&["-n", &namespace, "rule", verb][..], &rule].concat());
+    }
+
+    /// Drops the packets between a host and the others that meet a condition of nftables. `None` ends that.
+    pub fn drop_packets(&self, host: usize, condition: Option<&str>) {
+        // The receivers drop them, because a sender would get an error.
+        let links = self
+            .other_hosts(host)
+            .flat_map(|other| [(host, other), (other, host)]);
+        for (from, to) in links {
+            let chain = format!("ip faults from{from}");
+            let mut commands = vec![
+                "add table ip faults".to_owned(),
+                format!("add chain {chain} {{ type filter hook input priority 0; }}"),
+                format!("flush chain {chain}"),
+            ];
+            let source = self.address(from);
+            commands.extend(
+                condition.map(|it| format!("add rule {chain} ip saddr {source} {it} drop")),
+            );
+            ip(&[
+                "netns",
+                "exec",
+                &self.namespace(to),
+                "nft",
+                &commands.join("; "),
+            ]);
+        }
     }
 
     /// Disconnects a host from all other hosts, but not from clients.

@@ -8,6 +8,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use chronik_base::ids::NodeId;
+use chronik_base::io::net::TimeoutScale;
 use chronik_base::security::authorizer::AuthorizerConfig;
 use chronik_core::metadata::Endpoint;
 use chronik_core::wal::Durability;
@@ -111,6 +112,7 @@ pub struct NodeConfig {
     pub disk_stall_timeout: Duration,
     /// How long a degraded node must be well, unless it has had relapses.
     pub health_recovery_time: Duration,
+    pub timeout_scale: TimeoutScale,
     /// The time between the starts of two passes of the scrubber.
     pub scrub_interval: Duration,
     /// For each data directory. 0 turns scrubbing off.
@@ -479,6 +481,14 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
         default: "10000",
         documentation: "How long a [degraded](../operate/failures.md#a-degraded-node) node must be well before it returns, \
                         1000 at least. After relapses it is 4, 16 and 64 times as long. The controller's value counts.",
+        synonyms: &[],
+    },
+    NodeSetting {
+        name: "chronik.timeout.scale",
+        default: "1",
+        documentation: "Multiplies the timeouts for fencing, elections and links, from 1 to 10, for \
+                        [long round trips](../operate/networks.md#long-round-trips). It takes the place of \
+                        `broker.session.timeout.ms`.",
         synonyms: &[],
     },
     NodeSetting {

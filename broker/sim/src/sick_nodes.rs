@@ -15,7 +15,7 @@ use super::cluster::Cluster;
 use super::disk_faults::DiskFaultPlan;
 use super::machine::ServingNode;
 use super::nemesis::Nemesis;
-use super::network::WAL_PORT;
+use super::network::{Uplink, WAL_PORT};
 use super::scenario::{Fault, Scenario, one_of};
 use super::trace::note;
 use super::trials::{self, write_to_each};
@@ -29,6 +29,8 @@ const WRITE_TIME: Duration = Duration::from_secs(3);
 const ROUNDS: u64 = 8;
 /// A node that flaps is away for this time, and then present for as long.
 const FLAP_TIME: Duration = Duration::from_secs(3);
+/// The longest that the manual allows, for each unit of `chronik.timeout.scale`.
+const ROUND_TRIP: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Sickness {
@@ -40,17 +42,22 @@ enum Sickness {
     /// From the other nodes, but not from clients.
     CutOff,
     Flapping,
+    PacketLoss,
     Maintenance,
+    /// No sickness: the longest supported round trip must not get a node fenced or degraded.
+    Distance,
 }
 
 impl Sickness {
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 8] = [
         Self::SlowDisk,
         Self::BlockedPort,
         Self::BrokenLink,
         Self::CutOff,
         Self::Flapping,
+        Self::PacketLoss,
         Self::Maintenance,
+        Self::Distance,
     ];
 }
 
@@ -59,14 +66,22 @@ pub(super) struct HealthPlan {
     /// Whether `chronik.health.enable` is false.
     pub(super) is_disabled: bool,
     trial: Option<Sickness>,
+    /// `chronik.timeout.scale`, if it is set.
+    timeout_scale: Option<u32>,
+    /// Of a distant node.
+    round_trip: Duration,
 }
 
 impl HealthPlan {
     /// Most runs have a short recovery time, so that a node with many relapses returns before they end.
-    pub(super) fn settings(self) -> [(&'static str, String); 2] {
-        let is_flapping = self.trial == Some(Sickness::Flapping);
-        let recovery_ms = if is_flapping { 10_000 } else { 1_000 };
+    pub(super) fn settings(self) -> [(&'static str, String); 3] {
+        let has_lulls = matches!(self.trial, Some(Sickness::Flapping | Sickness::PacketLoss));
+        let recovery_ms = if has_lulls { 10_000 } else { 1_000 };
         [
+            (
+                "chronik.timeout.scale",
+                self.timeout_scale.unwrap_or(1).to_string(),
+            ),
             ("chronik.health.enable", (!self.is_disabled).to_string()),
             ("chronik.health.recovery.ms", recovery_ms.to_string()),
         ]
@@ -85,7 +100,16 @@ impl Scenario {
             self.health.is_disabled = rng.random_ratio(1, 10);
         }
         match self.health.trial {
-            Some(Sickness::Flapping) => self.fault_period_ms = 0,
+            Some(Sickness::Flapping | Sickness::PacketLoss) => self.fault_period_ms = 0,
+            Some(Sickness::Distance) => {
+                let scale = one_of(&mut rng, [1, 1, 2, 5]);
+                (self.health.timeout_scale, self.health.round_trip) =
+                    (Some(scale), ROUND_TRIP * scale);
+                // The checks after other faults expect the default timeouts.
+                if scale > 1 {
+                    self.fault_period_ms = 0;
+                }
+            }
             // With a short timeout, the slow disk would count as stalled.
             Some(Sickness::SlowDisk) => self.disk_faults = DiskFaultPlan::default(),
             _ => {}
@@ -182,7 +206,18 @@ impl<'a> Trial<'a> {
             }
             Sickness::CutOff => cluster.isolate(machine.id),
             Sickness::Flapping => return self.flap().await,
+            Sickness::PacketLoss => {
+                let loss_percent = 20;
+                net.set_uplink(
+                    machine.id,
+                    Uplink {
+                        loss_percent,
+                        ..Uplink::default()
+                    },
+                );
+            }
             Sickness::Maintenance => self.set_maintenance(true).await?,
+            Sickness::Distance => return self.be_distant().await,
         }
         self.check_liveness().await?;
         let has_clients = |it: Arc<ServingNode>| !*it.broker.withdrawn.borrow();
@@ -257,6 +292,37 @@ impl<'a> Trial<'a> {
         wait_until_resolved(Duration::from_secs(15), problem).await
     }
 
+    /// No node is blamed, and the distant one gets back into the ISRs after a restart.
+    async fn be_distant(&self) -> Result<(), String> {
+        let (cluster, distant) = (self.cluster, self.suspects[0].get());
+        let round_trip = cluster.env.scenario.health.round_trip;
+        let delay = round_trip / 2;
+        cluster.env.net.set_uplink(
+            distant,
+            Uplink {
+                delay,
+                ..Uplink::default()
+            },
+        );
+        for round in 0..ROUNDS {
+            write_to_each(cluster, &self.writable, round, WRITE_TIME + 10 * round_trip).await?;
+            sleep(Duration::from_secs(1)).await;
+            let image = cluster.newest_image().ok_or("no node serves")?;
+            if let Some(node) = image
+                .nodes()
+                .find(|it| it.fenced || image.is_degraded(it.id))
+            {
+                return Err(format!("node {} is fenced or degraded", node.id));
+            }
+        }
+        let machine = &cluster.machines[distant as usize];
+        machine.kill(false);
+        machine.restart_in(100);
+        wait_until_resolved(Duration::from_mins(1), || cluster.convergence_problem()).await?;
+        cluster.env.net.heal();
+        Ok(())
+    }
+
     /// A partition that could do without a suspect, but has all of them in its ISR.
     fn awaited_partition(&self) -> Option<String> {
         let image = self.cluster.newest_image()?;
@@ -314,9 +380,24 @@ mod tests {
     }
 
     #[test]
+    fn a_round_trip_of_half_a_second_needs_longer_timeouts() {
+        let is_far = |seed: &u64| trial_only(*seed).health.timeout_scale == Some(5);
+        let seed = seeds_with(Sickness::Distance)
+            .find(is_far)
+            .expect("there is no last seed");
+        assert_holds(seed, trial_only);
+        let mut scenario = trial_only(seed);
+        scenario.health.timeout_scale = None;
+        let violation = run_scenario(seed, scenario, None)
+            .violation
+            .unwrap_or_default();
+        assert!(violation.starts_with("Distance: "), "{violation}");
+    }
+
+    #[test]
     fn the_trials_fail_if_the_health_checks_are_off() {
-        use Sickness::{BlockedPort, CutOff, Flapping, SlowDisk};
-        for sickness in [SlowDisk, BlockedPort, CutOff, Flapping] {
+        use Sickness::{BlockedPort, CutOff, Flapping, PacketLoss, SlowDisk};
+        for sickness in [SlowDisk, BlockedPort, CutOff, Flapping, PacketLoss] {
             let violation = seeds_with(sickness).take(20).find_map(|seed| {
                 let mut scenario = trial_only(seed);
                 scenario.health.is_disabled = true;

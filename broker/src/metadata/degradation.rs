@@ -24,6 +24,8 @@ pub enum Degradation {
     },
     /// Records don't get through between the node and these.
     BrokenLinks { peers: Vec<NodeId> },
+    /// Of the packets between the node and at least two others, and between any other two.
+    PacketLoss { percent: u32, others_percent: u32 },
     /// It was fenced for its silence, and returned without a restart, so many times.
     Unreliable { outages: u32 },
     /// An administrator has asked for it. Only an administrator ends it.
@@ -32,15 +34,22 @@ pub enum Degradation {
 
 impl Degradation {
     /// All values of [`Self::name`].
-    pub const NAMES: [&str; 4] = ["slow_disk", "broken_links", "unreliable", "maintenance"];
+    pub const NAMES: [&str; 5] = [
+        "slow_disk",
+        "broken_links",
+        "packet_loss",
+        "unreliable",
+        "maintenance",
+    ];
 
     /// The label of the metric.
     pub const fn name(&self) -> &'static str {
         Self::NAMES[match self {
             Self::SlowDisk { .. } => 0,
             Self::BrokenLinks { .. } => 1,
-            Self::Unreliable { .. } => 2,
-            Self::Maintenance => 3,
+            Self::PacketLoss { .. } => 2,
+            Self::Unreliable { .. } => 3,
+            Self::Maintenance => 4,
         }]
     }
 }
@@ -63,6 +72,13 @@ impl fmt::Display for Degradation {
                     peers.join(", ")
                 )
             }
+            Self::PacketLoss {
+                percent,
+                others_percent,
+            } => write!(
+                f,
+                "its links lose {percent} % of their packets, those of the others {others_percent} %"
+            ),
             Self::Unreliable { outages } => {
                 write!(f, "it has lost contact with the controller {outages} times")
             }

@@ -28,7 +28,7 @@ pub struct Heartbeat {
     /// Of its slowest disk. Releases up to 0.3 report neither this nor their links.
     pub syncs: Option<SyncReport>,
     /// `None` while the node starts.
-    pub links: Option<LinkFaults>,
+    pub links: Option<LinkReport>,
 }
 
 /// How long the syncs of a disk take.
@@ -54,6 +54,28 @@ pub enum LinkFault {
 
 /// By follower.
 pub type LinkFaults = BTreeMap<NodeId, LinkFault>;
+
+/// The percentage of a node's packets to another one that are lost.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct PacketLoss {
+    pub recent: u32,
+    /// 0 unless packets were lost so often that it can't be one interruption.
+    pub sustained: u32,
+}
+
+/// By leader or follower. Those without any loss are left out.
+pub type PacketLosses = BTreeMap<NodeId, PacketLoss>;
+
+/// What is wrong with the replication links of a node.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LinkReport {
+    pub faults: LinkFaults,
+    pub losses: PacketLosses,
+}
+
+/// The leaders that get no records through to a follower, each with that follower. Like [`FullDisks`], the replies of
+/// the controller spread them.
+pub type BrokenLinks = BTreeSet<(NodeId, NodeId)>;
 
 /// Whether a node's disk answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -95,6 +117,7 @@ pub enum HeartbeatReply {
         fenced: bool,
         degraded: bool,
         full_disks: FullDisks,
+        broken_links: BrokenLinks,
         /// Whether the controller acts on `Heartbeat::disk`. Those of 0.1 and 0.2 don't.
         reads_disk_state: bool,
         /// Controllers up to 0.3 compare no clocks, so each node is alone with its own.

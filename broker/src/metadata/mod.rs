@@ -85,7 +85,7 @@ pub use degradation::Degradation;
 pub use endpoints::{ListenerEndpoints, ListenerId};
 pub use features::{Feature, FeatureUpdate};
 pub use heartbeat::{
-    DiskState, FullDisks, Heartbeat, HeartbeatLink, HeartbeatReply, HeartbeatSink,
+    BrokenLinks, DiskState, FullDisks, Heartbeat, HeartbeatLink, HeartbeatReply, HeartbeatSink,
 };
 pub use image::{Image, TopicChange};
 pub use membership::{
@@ -150,6 +150,11 @@ pub trait MetadataPlane: Send + Sync {
     fn leader(&self) -> Option<NodeId>;
     /// The nodes whose disks are full, as of this node's last heartbeat.
     fn full_disks(&self) -> Arc<FullDisks> {
+        Arc::default()
+    }
+
+    /// As the controller last told this node.
+    fn broken_links(&self) -> Arc<BrokenLinks> {
         Arc::default()
     }
 }

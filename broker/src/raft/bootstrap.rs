@@ -224,7 +224,7 @@ pub async fn decide(
                     address,
                 }) => {
                     let since = *id_in_use_since.get_or_insert_with(Instant::now);
-                    if since.elapsed() > ID_IN_USE_TIMEOUT {
+                    if since.elapsed() > local.timeout_scale.of(ID_IN_USE_TIMEOUT) {
                         return Err(BootstrapError::NodeIdInUse {
                             node: local.node,
                             heard_ms_ago,
@@ -274,7 +274,7 @@ pub async fn rejoin(
             // The image may be outdated. But a leader only sends messages to members, so hearing
             // one proves the membership.
             let heard = leader.wait_for(|known| known.leader.is_some());
-            match tokio::time::timeout(LEADER_TIMEOUT, heard).await {
+            match tokio::time::timeout(local.timeout_scale.of(LEADER_TIMEOUT), heard).await {
                 Ok(heard) => return heard.map(drop).map_err(|_stopped| BootstrapError::Ended),
                 Err(_elapsed) => {}
             }

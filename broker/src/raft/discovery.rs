@@ -134,9 +134,13 @@ pub(super) struct DiscoveryClient<'a> {
 }
 
 impl DiscoveryClient<'_> {
+    fn within<F: Future>(&self, timeout: Duration, future: F) -> tokio::time::Timeout<F> {
+        tokio::time::timeout(self.local.timeout_scale.of(timeout), future)
+    }
+
     /// Probes every node that a seed's name stands for. One of them may be this node itself.
     pub(super) async fn probe_seed(&self, seed: &str) -> Vec<Result<ProbeAnswer, RequestFailure>> {
-        let resolved = tokio::time::timeout(PROBE_TIMEOUT, self.network.resolve(seed)).await;
+        let resolved = self.within(PROBE_TIMEOUT, self.network.resolve(seed)).await;
         let addresses = match resolved.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
             Ok(addresses) => addresses,
             Err(why) => {
@@ -156,7 +160,8 @@ impl DiscoveryClient<'_> {
         expected: Option<NodeId>,
         address: &str,
     ) -> Result<ProbeAnswer, RequestFailure> {
-        let answer = tokio::time::timeout(PROBE_TIMEOUT, self.try_probe(expected, address))
+        let answer = self
+            .within(PROBE_TIMEOUT, self.try_probe(expected, address))
             .await
             .unwrap_or(Err(RequestError::TimedOut))
             .map_err(|source| RequestFailure {
@@ -235,7 +240,7 @@ impl DiscoveryClient<'_> {
         vote: bool,
         lost_metadata: bool,
     ) -> Result<JoinAnswer, RequestFailure> {
-        tokio::time::timeout(JOIN_TIMEOUT, self.try_join(address, vote, lost_metadata))
+        self.within(JOIN_TIMEOUT, self.try_join(address, vote, lost_metadata))
             .await
             .unwrap_or(Err(RequestError::TimedOut))
             .map_err(|source| RequestFailure {

@@ -30,6 +30,8 @@ pub(super) struct Isr {
     replicas: SmallVec<[Replica; 3]>,
     /// The smallest ISR that may commit records (`PartitionRegistration::minimum_isr`).
     minimum: usize,
+    /// A follower outside the ISR for which the high watermark waits, so that it can reach it and join.
+    awaited: Option<NodeId>,
 }
 
 impl Isr {
@@ -38,6 +40,7 @@ impl Isr {
         let mut new = Self {
             replicas: SmallVec::new(),
             minimum,
+            awaited: None,
         };
         new.commit(replicas, isr);
         new
@@ -49,6 +52,7 @@ impl Isr {
             isr.iter().all(|node| replicas.contains(node)),
             "the ISR is a subset of the replicas"
         );
+        self.awaited = None;
         let known = std::mem::take(&mut self.replicas);
         self.replicas = replicas
             .iter()
@@ -72,6 +76,11 @@ impl Isr {
         for replica in &mut self.replicas {
             replica.is_joining = !replica.is_member && isr.contains(&replica.node);
         }
+    }
+
+    /// Lasts until the next `commit`. Returns whether another follower was awaited, so that the high watermark may move.
+    pub(super) fn await_follower(&mut self, node: Option<NodeId>) -> bool {
+        std::mem::replace(&mut self.awaited, node).is_some_and(|it| Some(it) != node)
     }
 
     pub(super) fn minimum(&self) -> usize {
@@ -162,15 +171,15 @@ impl Isr {
 
     /// Whether only one replica counts for the high watermark.
     pub(super) fn is_leader_alone(&self) -> bool {
-        self.replicas
-            .iter()
-            .filter(|replica| replica.is_member || replica.is_joining)
-            .count()
-            == 1
+        self.replicas.iter().filter(|it| self.counts(it)).count() == 1
+    }
+
+    fn counts(&self, replica: &Replica) -> bool {
+        replica.is_member || replica.is_joining || self.awaited == Some(replica.node)
     }
 
     /// The offset up to which every member of the maximal ISR has flushed. The maximal ISR is the
-    /// committed one, with the replicas that the leader has proposed to add (rule 6).
+    /// committed one, with the replicas that the leader has proposed to add (rule 6). An awaited follower counts too.
     ///
     /// `None` while the committed ISR is below the minimum, or a member has not acknowledged
     /// anything in this epoch. The result can go back, so the caller keeps the highest one.
@@ -178,7 +187,7 @@ impl Isr {
         if !self.has_minimum() {
             return None;
         }
-        let counts = |replica: &&Replica| replica.is_member || replica.is_joining;
+        let counts = |replica: &&Replica| self.counts(replica);
         #[cfg(any(test, feature = "testing"))]
         let counts = |replica: &&Replica| {
             counts(replica)

@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use chronik_base::ids::{BrokerEpoch, NodeId, Offset, PartitionEpoch};
+use chronik_base::io::net::TimeoutScale;
 use smallvec::SmallVec;
 
 use super::ShrinkReason;
@@ -37,6 +38,12 @@ struct Follower {
     leaves_for: Option<ShrinkReason>,
 }
 
+impl Follower {
+    fn can_take_records(&self) -> bool {
+        self.full_until.is_none() && self.progress == Progress::Assumed
+    }
+}
+
 /// Whether records reach a follower. An acknowledgement alone does not show that: a new session repeats the
 /// last one, also over a link that drops all large packets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,6 +59,9 @@ enum Progress {
 /// How long a member may take to make progress after its link has failed. A link fails after as much silence,
 /// and by now the controller has fenced a node that is dead.
 const LINK_GRACE: Duration = Duration::from_millis(1500);
+
+/// Writes wait for a degraded follower to catch up only if it is at most this far behind.
+const MAX_AWAITED_LAG: Duration = Duration::from_secs(10);
 
 /// The number of samples that are kept of one lag time. A follower that is behind may leave the ISR
 /// too early by the time between two samples.
@@ -93,11 +103,12 @@ pub(super) struct IsrPlanner {
     /// that are about to stop.
     degraded: SmallVec<[NodeId; 2]>,
     stopping: SmallVec<[NodeId; 2]>,
+    link_grace: Duration,
 }
 
 impl IsrPlanner {
     /// A new leader epoch: no follower has acknowledged anything, and none lags yet.
-    pub(super) fn new(leader: NodeId, replicas: &[NodeId]) -> Self {
+    pub(super) fn new(leader: NodeId, replicas: &[NodeId], timeout_scale: TimeoutScale) -> Self {
         let mut new = Self {
             leader,
             followers: SmallVec::new(),
@@ -106,6 +117,7 @@ impl IsrPlanner {
             leader_is_full: false,
             degraded: SmallVec::new(),
             stopping: SmallVec::new(),
+            link_grace: timeout_scale.of(LINK_GRACE),
         };
         new.commit(replicas);
         new
@@ -248,6 +260,23 @@ impl IsrPlanner {
         }
     }
 
+    /// A degraded follower that the ISR needs for a second copy. A slow one never reaches the high watermark while
+    /// the leader commits alone, so that must wait for it.
+    pub(super) fn follower_to_await(&self, now: Duration, inputs: IsrInputs<'_>) -> Option<NodeId> {
+        let isr = inputs.isr;
+        if self.degraded.is_empty()
+            || isr.replicas().filter(|it| isr.is_member(*it)).count() >= MIN_COPIES
+        {
+            return None;
+        }
+        let max_lag = MAX_AWAITED_LAG.min(inputs.lag_max);
+        let oldest = (self.samples.iter()).find(|it| now.saturating_sub(it.at) <= max_lag)?;
+        self.degraded.iter().copied().find(|&node| {
+            isr.flushed_end(node) >= Some(oldest.flushed_end)
+                && self.follower(node).is_some_and(Follower::can_take_records)
+        })
+    }
+
     /// Whether a follower's offsets and its progress allow it to join the ISR (rule 7).
     pub(super) fn may_join(&self, node: NodeId, inputs: IsrInputs<'_>) -> bool {
         let has_caught_up = inputs
@@ -256,9 +285,7 @@ impl IsrPlanner {
             .is_some_and(|end| end >= inputs.high_watermark && end >= inputs.epoch_start);
         has_caught_up
             && !inputs.isr.is_member(node)
-            && self
-                .follower(node)
-                .is_some_and(|it| it.full_until.is_none() && it.progress == Progress::Assumed)
+            && self.follower(node).is_some_and(Follower::can_take_records)
     }
 
     /// Whether an acknowledgement is a reason to check the ISR. Each one of a degraded follower that is not needed would be.
@@ -325,7 +352,7 @@ impl IsrPlanner {
         if working.count() >= minimum.max(MIN_COPIES) {
             members.retain(|(node, _)| {
                 self.follower(*node)
-                    .is_none_or(|it| !is_unreachable(it, now))
+                    .is_none_or(|it| !is_unreachable(it, now, self.link_grace))
             });
         }
     }
@@ -362,7 +389,10 @@ impl IsrPlanner {
         for follower in &mut self.followers {
             let reasons = [
                 (follower.full_until.is_some(), ShrinkReason::DiskFull),
-                (is_unreachable(follower, now), ShrinkReason::Link),
+                (
+                    is_unreachable(follower, now, self.link_grace),
+                    ShrinkReason::Link,
+                ),
                 (lags(follower, now, inputs), ShrinkReason::Lag),
                 (
                     self.degraded.contains(&follower.node),
@@ -433,8 +463,8 @@ fn lags(follower: &Follower, now: Duration, inputs: IsrInputs<'_>) -> bool {
         .is_some_and(|at| now.saturating_sub(at) > inputs.lag_max)
 }
 
-fn is_unreachable(follower: &Follower, now: Duration) -> bool {
-    matches!(follower.progress, Progress::LinkFailed(Some(at)) if now.saturating_sub(at) >= LINK_GRACE)
+fn is_unreachable(follower: &Follower, now: Duration, grace: Duration) -> bool {
+    matches!(follower.progress, Progress::LinkFailed(Some(at)) if now.saturating_sub(at) >= grace)
 }
 
 #[cfg(test)]
@@ -478,7 +508,7 @@ mod tests {
             let replicas = [node(0), node(1), node(2)];
             let members: Vec<_> = members.iter().map(|&id| node(id)).collect();
             let isr = Isr::new(&replicas, &members, 1);
-            let planner = IsrPlanner::new(node(0), &replicas);
+            let planner = IsrPlanner::new(node(0), &replicas, TimeoutScale::default());
             Self {
                 isr,
                 planner,
@@ -541,6 +571,38 @@ mod tests {
                 .next_proposal(seconds(now), self.inputs(), alive)?;
             Some(proposal.into_iter().map(|(node, _)| node.get()).collect())
         }
+    }
+
+    #[test]
+    fn a_lone_leader_waits_for_a_degraded_follower_that_is_near_and_makes_progress() {
+        let mut leader = TestLeader::new(&[0, 2]);
+        // Each second the leader flushes one record.
+        let run =
+            |leader: &mut TestLeader, seconds_from_to: std::ops::Range<i64>, lag: Option<i64>| {
+                for now in seconds_from_to {
+                    leader.log_end = now;
+                    for id in [0, 2] {
+                        leader.isr.flushed(node(id), at(now));
+                    }
+                    if let Some(lag) = lag {
+                        leader.ack(1, (now - lag).max(0));
+                    }
+                    leader.planner.set_health(|it| it == node(1), |_| false);
+                    leader.tick(now as u64);
+                    let awaited =
+                        (leader.planner).follower_to_await(seconds(now as u64), leader.inputs());
+                    leader.isr.await_follower(awaited);
+                }
+                leader.isr.high_watermark().map(Offset::get)
+            };
+        assert_eq!(run(&mut leader, 0..21, Some(3)), Some(20));
+        leader.commit(&[0]);
+        assert_eq!(run(&mut leader, 21..23, Some(3)), Some(19));
+        assert_eq!(run(&mut leader, 23..30, None), Some(19));
+        assert_eq!(run(&mut leader, 30..31, None), Some(30), "it has stalled");
+        assert_eq!(run(&mut leader, 31..32, Some(3)), Some(28));
+        leader.fail_link(1);
+        assert_eq!(run(&mut leader, 32..33, None), Some(32));
     }
 
     #[test]

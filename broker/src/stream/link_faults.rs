@@ -1,4 +1,4 @@
-//! Finds out to which followers this node gets no records through, for its heartbeats.
+//! Finds out to which followers this node gets no records through, and which links lose packets, for its heartbeats.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -7,12 +7,18 @@ use chronik_base::ids::NodeId;
 use tokio::time::Instant;
 
 use super::ReplicaManager;
-use crate::metadata::heartbeat::{LINK_FAILURE_MEMORY, LinkFault, LinkFaults};
+use super::links::LinkMetrics;
+use crate::metadata::heartbeat::{LINK_FAILURE_MEMORY, LinkFault, LinkReport};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Calls `report` with the current faults, again and again. Runs until it is dropped.
-pub async fn watch_links(partitions: &ReplicaManager, report: impl Fn(LinkFaults)) {
+pub async fn watch_links(
+    partitions: &ReplicaManager,
+    metrics: &LinkMetrics,
+    report: impl Fn(LinkReport),
+) {
+    let memory = partitions.signals.timeout_scale().of(LINK_FAILURE_MEMORY);
     let mut last_failures: BTreeMap<NodeId, Instant> = BTreeMap::new();
     loop {
         let (now, image) = (Instant::now(), partitions.image.load_full());
@@ -20,7 +26,7 @@ pub async fn watch_links(partitions: &ReplicaManager, report: impl Fn(LinkFaults
         last_failures.extend(failed.into_iter().map(|follower| (follower, now)));
         last_failures.retain(|&follower, at| {
             let is_alive = image.as_ref().and_then(|it| it.active_epoch(follower));
-            is_alive.is_some() && now - *at < LINK_FAILURE_MEMORY
+            is_alive.is_some() && now - *at < memory
         });
         let mut awaited = BTreeSet::new();
         if !last_failures.is_empty() {
@@ -35,7 +41,10 @@ pub async fn watch_links(partitions: &ReplicaManager, report: impl Fn(LinkFaults
                 (*follower, LinkFault::Unsteady)
             }
         };
-        report(last_failures.keys().map(fault).collect());
+        report(LinkReport {
+            faults: last_failures.keys().map(fault).collect(),
+            losses: metrics.measure_packet_loss(now),
+        });
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }

@@ -2,10 +2,11 @@
 //! before, an ISR needs a check, or a link has failed.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use chronik_base::ids::{NodeId, TopicPartition};
+use chronik_base::io::net::TimeoutScale;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
@@ -37,9 +38,10 @@ pub(super) struct ReplicaSignals {
     isr_check_requested: Notify,
     failed_links: Mutex<BTreeSet<NodeId>>,
     pub(super) isr_counters: IsrCounters,
-    /// This and the next go in the other direction: from the node to all partitions.
+    /// This and the next two go in the other direction: from the node to all partitions.
     pub(super) version: AppliedVersion,
     has_repairs: AtomicBool,
+    timeout_scale: OnceLock<TimeoutScale>,
 }
 
 impl Default for ReplicaSignals {
@@ -52,6 +54,7 @@ impl Default for ReplicaSignals {
             isr_counters: IsrCounters::default(),
             version: AppliedVersion::default(),
             has_repairs: AtomicBool::default(),
+            timeout_scale: OnceLock::new(),
         }
     }
 }
@@ -66,6 +69,15 @@ impl ReplicaSignals {
     /// A number that changes with each `led_partitions_changed`.
     pub(super) fn led_partitions_version(&self) -> watch::Receiver<u64> {
         self.led_partitions_version.subscribe()
+    }
+
+    pub(super) fn set_timeout_scale(&self, scale: TimeoutScale) {
+        let set = self.timeout_scale.set(scale);
+        set.expect("it is set once, before anything is timed");
+    }
+
+    pub(super) fn timeout_scale(&self) -> TimeoutScale {
+        self.timeout_scale.get().copied().unwrap_or_default()
     }
 
     /// A task checks new leaders and repairs damage.

@@ -1,20 +1,22 @@
 //! A part of the network fails, while all nodes stay alive: one link, the replication port, or DNS. Or a
-//! node comes and goes.
+//! node loses packets, or comes and goes.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use chronik_tests::name_server::NameServer;
 use chronik_tests::network::Network;
 use chronik_tests::write_load::{ACKS_PER_PARTITION, TOPIC, WriteLoad, WriteLoadOptions};
-use chronik_tests::{Cluster, wait_for, wait_until};
+use chronik_tests::{Cluster, Release, test_releases_since, wait_for, wait_until};
 use tokio::task::block_in_place;
 
 use crate::disks::{move_leaders_to, wait_until_clients_are_refused};
-use crate::partitions::{start_cluster, wait_until_recovered};
+use crate::partitions::{build_cluster, start_cluster, wait_until_recovered};
 
 pub(crate) const SHORT_RECOVERY: (&str, &str) = ("chronik.health.recovery.ms", "1000");
 /// No follower lags within a test.
 const NO_LAG: (&str, &str) = ("replica.lag.time.max.ms", "3600000");
+const LOSS: &str = "numgen random mod 100 < 20";
 
 /// Waits until the status names the node and the cause, and no partition of the load waits for the node.
 pub(crate) fn wait_until_degraded(cluster: &Cluster, node: usize, cause: &str) {
@@ -73,6 +75,10 @@ async fn writes_go_on_without_a_follower_that_its_leader_cannot_reach() {
             lines.iter().any(|it| it["reason"] == "link")
                 && counter(&cluster, leader, r#"isrshrinks_total{reason="link"}"#) > 0.0
         });
+        let line = format!("node {} can't replicate to node {}", link.0, link.1);
+        wait_until("the link in the status", || {
+            cluster.administer(&["status"]).stdout.contains(&line)
+        });
     });
     set_link_broken(&network, &cluster, link, false);
     wait_until_recovered(&cluster);
@@ -100,6 +106,77 @@ async fn a_leader_that_reaches_no_follower_is_replaced() {
     load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
     set_blocked(false);
     wait_until_recovered(&cluster);
+    load.stop_and_verify(&cluster).await;
+    block_in_place(|| cluster.stop_and_compare_replicas(TOPIC));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_controller_that_loses_packets_is_degraded_and_hands_over() {
+    let Some(network) = Network::with_filters(3) else {
+        return;
+    };
+    let mut cluster = start_cluster(&network, &[("chronik.health.recovery.ms", "3600000")]);
+    let load = WriteLoad::start(&cluster).await;
+    load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
+    let sick = block_in_place(|| cluster.raft_leader(&[0, 1, 2]));
+    network.drop_packets(sick, Some(LOSS));
+    // The same loss can also break its links, or get it fenced twice, before it is measured.
+    wait_until_degraded(&cluster, sick, "");
+    let others = [(sick + 1) % 3, (sick + 2) % 3];
+    block_in_place(|| {
+        wait_until("another controller", || {
+            cluster.raft_leader(&others) != sick
+        });
+    });
+    load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
+    let metrics = cluster[others[0]].metrics();
+    let series = format!("chronik_replication_lost_packets_total{{peer=\"{sick}\"}} ");
+    let lost = metrics.lines().find_map(|it| it.strip_prefix(&series));
+    assert!(lost.is_some_and(|it| it != "0"), "{lost:?}");
+    network.drop_packets(sick, None);
+    block_in_place(|| {
+        // Until the loss is forgotten, the node would be degraded again.
+        let off = ["broker", "config", "--set", "chronik.health.enable=false"];
+        cluster[others[0]].run(&off).expect_success();
+    });
+    wait_until_recovered(&cluster);
+    load.stop_and_verify(&cluster).await;
+    block_in_place(|| cluster.stop_and_compare_replicas(TOPIC));
+}
+
+test_releases_since!(
+    V0_1,
+    a_cluster_of_mixed_versions_loses_no_record_in_partial_outages
+);
+#[tokio::main(worker_threads = 2)]
+async fn a_cluster_of_mixed_versions_loses_no_record_in_partial_outages(
+    _: Release,
+    earlier: &Path,
+) {
+    let Some(network) = Network::with_filters(3) else {
+        return;
+    };
+    let mut cluster = build_cluster(&network, &[]);
+    cluster[0].change_binary(Some(earlier.to_owned()));
+    cluster.start_all();
+    let load = WriteLoad::start(&cluster).await;
+    // The old node and a new one each lose some packets, the large ones, and all.
+    for (sick, condition) in [LOSS, "ip length > 1400", ""]
+        .into_iter()
+        .flat_map(|it| [(0, it), (1, it)])
+    {
+        load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
+        network.drop_packets(sick, Some(condition));
+        load.run_for(Duration::from_secs(5)).await;
+        let status = block_in_place(|| wait_for("the status", || cluster.status_from(2)));
+        // The old node could not apply such a command.
+        assert_eq!(
+            status["nodes"][sick]["degradation"],
+            serde_json::Value::Null
+        );
+        network.drop_packets(sick, None);
+        wait_until_recovered(&cluster);
+    }
     load.stop_and_verify(&cluster).await;
     block_in_place(|| cluster.stop_and_compare_replicas(TOPIC));
 }

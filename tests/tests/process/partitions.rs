@@ -14,13 +14,17 @@ const MAX_FAILOVER_TIME: Duration = Duration::from_secs(3);
 /// failover takes longer.
 const MAX_DELIVERY_TIME: Duration = Duration::from_millis(300);
 
-pub(crate) fn start_cluster(network: &Network, settings: &[(&str, &str)]) -> Cluster {
-    let mut cluster = Cluster::build(3, |id, node| {
+pub(crate) fn build_cluster(network: &Network, settings: &[(&str, &str)]) -> Cluster {
+    Cluster::build(3, |id, node| {
         node.host(&network.address(id))
             .command_prefix(&["ip", "netns", "exec", &network.namespace(id)])
             .set("insecure_links", "true")
             .set_all(settings)
-    });
+    })
+}
+
+pub(crate) fn start_cluster(network: &Network, settings: &[(&str, &str)]) -> Cluster {
+    let mut cluster = build_cluster(network, settings);
     cluster.start_all();
     cluster
 }

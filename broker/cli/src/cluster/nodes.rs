@@ -40,6 +40,7 @@ pub(super) struct NodeRow {
     stopping: bool,
     pub(super) disk_full: bool,
     degradation: Option<DegradationRow>,
+    unreachable_followers: Vec<i32>,
     role: &'static str,
     leaders: u32,
     replicas: u32,
@@ -70,6 +71,7 @@ impl From<Node> for NodeRow {
                 cause: it.cause,
                 description: it.description,
             }),
+            unreachable_followers: node.unreachable_followers,
             role,
             leaders: node.leaders,
             replicas: node.replicas,
@@ -85,6 +87,11 @@ impl NodeRow {
     pub(super) fn degradation_line(&self) -> Option<String> {
         let why = &self.degradation.as_ref()?.description;
         Some(format!("node {} is degraded: {why}", self.node))
+    }
+
+    pub(super) fn broken_link_lines(&self) -> impl Iterator<Item = String> {
+        let line = |follower| format!("node {} can't replicate to node {follower}", self.node);
+        self.unreachable_followers.iter().map(line)
     }
 
     fn state(&self) -> &'static str {

@@ -238,6 +238,7 @@ fn to_text(status: &ClusterStatus) -> String {
         )
     }));
     lines.extend(status.nodes.iter().filter_map(NodeRow::degradation_line));
+    lines.extend(status.nodes.iter().flat_map(NodeRow::broken_link_lines));
     lines.extend(status.doubted_clocks.iter().map(ClockRow::line));
     lines.extend(
         status

@@ -304,6 +304,7 @@ fn build_config(
         durability: setting(&settings, "chronik.durability", parse::durability)?,
         disk_stall_timeout: setting(&settings, "chronik.disk.stall.timeout.ms", parse::timeout)?,
         health_recovery_time: setting(&settings, "chronik.health.recovery.ms", parse::timeout)?,
+        timeout_scale: setting(&settings, "chronik.timeout.scale", str::parse)?,
         scrub_interval: setting(&settings, "chronik.scrub.interval.ms", parse::timeout)?,
         scrub_bytes_per_second: setting(
             &settings,

@@ -6,8 +6,8 @@ use std::time::Duration;
 use chronik_base::ids::NodeId;
 use chronik_base::io::clock::Clock as _;
 use chronik_core::metadata::{
-    ClusterVersion, FullDisks, Image, Member, Node, RaftStatus, TargetRole, Topic, VotingRole,
-    leaders_left,
+    BrokenLinks, ClusterVersion, FullDisks, Image, Member, Node, RaftStatus, TargetRole, Topic,
+    VotingRole, leaders_left,
 };
 
 use super::health;
@@ -60,7 +60,12 @@ pub fn raft_role(image: &Image, leader: Option<NodeId>, node: NodeId) -> RaftRol
 }
 
 /// Describes all nodes and counts the replicas of each, ordered by node id.
-pub fn nodes(image: &Image, leader: Option<NodeId>, full_disks: &FullDisks) -> Vec<proto::Node> {
+pub fn nodes(
+    image: &Image,
+    leader: Option<NodeId>,
+    full_disks: &FullDisks,
+    broken_links: &BrokenLinks,
+) -> Vec<proto::Node> {
     let counts = count_replicas(image);
     let node = |node: &Node| {
         let count = counts.get(&node.id).copied().unwrap_or_default();
@@ -96,6 +101,10 @@ pub fn nodes(image: &Image, leader: Option<NodeId>, full_disks: &FullDisks) -> V
             adding: count.adding,
             offline_replicas: count.offline,
             disk_full: full_disks.contains(&node.id),
+            unreachable_followers: (broken_links.iter())
+                .filter(|(leader, _)| *leader == node.id)
+                .map(|(_, follower)| follower.get())
+                .collect(),
             supported_cluster_version: node.newest_version.get(),
             degradation: image.degradation(node.id).map(|it| proto::Degradation {
                 cause: it.name().to_owned(),
@@ -203,7 +212,12 @@ impl AdminService {
             index: image.index(),
             cluster_version: image.cluster_version().get(),
             raft: Some(raft_group(&image, &status)),
-            nodes: nodes(&image, status.leader, &self.options.metadata.full_disks()),
+            nodes: nodes(
+                &image,
+                status.leader,
+                &self.options.metadata.full_disks(),
+                &self.options.metadata.broken_links(),
+            ),
             partitions: Some(health::partition_counts(&image)),
             drains,
             stop: stop_grant(&image),

@@ -322,6 +322,7 @@ mod tests {
     use chronik_base::ids::{NodeId, TopicId, TopicPartition};
     use chronik_base::io::clock::SystemClock;
     use chronik_base::io::net::Network as _;
+    use chronik_base::io::net::TimeoutScale;
     use chronik_base::io::net::real::RealNetwork;
     use chronik_config::load;
     use chronik_core::metadata::testing::TestMember;
@@ -394,6 +395,7 @@ mod tests {
             node: NodeId::FIRST,
             directory: node(0).directory,
             address: address.clone(),
+            timeout_scale: TimeoutScale::default(),
         };
         let server = GrpcServer::serve(listener, local_node.clone(), false, false, tasks);
         let member = TestMember::for_nodes(&plane, std::iter::once(local_node.node)).remove(0);

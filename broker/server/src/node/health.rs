@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chronik_core::log::LogDirs;
 use chronik_core::metadata::controller::{Isolation, LocalHealth};
-use chronik_core::metadata::heartbeat::{LinkFaults, SyncReport};
+use chronik_core::metadata::heartbeat::{LinkReport, SyncReport};
 use chronik_core::metadata::{DiskState, Membership as _, MetadataPlane as _};
 use chronik_core::raft::RaftNode;
 use chronik_core::stream::links::LinkMetrics;
@@ -15,8 +15,9 @@ use parking_lot::Mutex;
 use super::tasks::TaskGroup;
 use super::{DiskWatchdog, Withdrawal, lifecycle};
 
-/// How often a degraded controller tries to hand over.
-const HAND_OVER_INTERVAL: Duration = Duration::from_secs(2);
+/// How often a node checks whether it is a degraded controller. One that loses packets would soon fence healthy nodes.
+const HAND_OVER_INTERVAL: Duration = Duration::from_millis(100);
+const HAND_OVER_PAUSE: Duration = Duration::from_millis(500);
 
 pub(super) struct NodeHealth {
     pub(super) logs: Arc<LogDirs>,
@@ -25,7 +26,7 @@ pub(super) struct NodeHealth {
     pub(super) further_disks: Vec<Arc<DiskWatchdog>>,
     pub(super) link_metrics: LinkMetrics,
     /// `None` until the node replicates.
-    pub(super) link_faults: Mutex<Option<LinkFaults>>,
+    pub(super) links: Mutex<Option<LinkReport>>,
     pub(super) withdrawal: Arc<Withdrawal>,
 }
 
@@ -51,8 +52,8 @@ impl LocalHealth for NodeHealth {
         })
     }
 
-    fn link_faults(&self) -> Option<LinkFaults> {
-        self.link_faults.lock().clone()
+    fn links(&self) -> Option<LinkReport> {
+        self.links.lock().clone()
     }
 
     fn has_links(&self) -> bool {
@@ -74,8 +75,8 @@ impl NodeHealth {
         tasks: &mut TaskGroup,
     ) {
         tasks.spawn("watch the links to followers", |stop| async move {
-            let report = |faults| *self.link_faults.lock() = Some(faults);
-            stop.run_until_cancelled(watch_links(&partitions, report))
+            let report = |links| *self.links.lock() = Some(links);
+            stop.run_until_cancelled(watch_links(&partitions, &self.link_metrics, report))
                 .await;
             Ok(())
         });
@@ -101,6 +102,8 @@ async fn hand_over_while_degraded(raft: &RaftNode) {
         };
         if image.is_degraded(raft.node()) && has_healthy_successor() {
             lifecycle::transfer_raft_leadership(raft).await;
+            // Raft takes no proposals during an attempt.
+            tokio::time::sleep(raft.timeout_scale().of(HAND_OVER_PAUSE)).await;
         }
     }
 }

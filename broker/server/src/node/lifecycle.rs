@@ -115,12 +115,18 @@ pub(super) async fn register(
         lost: logs.lost_replicas().to_vec(),
     });
     let acked_may_be_lost = dir.acked_may_be_lost() || storage.acked_may_be_lost();
-    let epoch = register_with_directories(raft, node, acked_may_be_lost, directories)
-        .await
-        .map_err(|error| match error {
-            RegisterError::Refused { .. } => refused(error),
-            RegisterError::Failed { .. } => failed(error),
-        })?;
+    let epoch = register_with_directories(
+        raft,
+        node,
+        acked_may_be_lost,
+        directories,
+        raft.timeout_scale(),
+    )
+    .await
+    .map_err(|error| match error {
+        RegisterError::Refused { .. } => refused(error),
+        RegisterError::Failed { .. } => failed(error),
+    })?;
     // The cluster knows now that a power loss may have taken acknowledged records. From now on this
     // node flushes before it acknowledges.
     if settings.config().durability == Durability::Fsync {
@@ -184,8 +190,8 @@ pub(super) async fn move_leaders_away(
     partitions: &ReplicaManager,
     epoch: BrokerEpoch,
 ) -> bool {
-    let result =
-        controller::move_leaders_away(raft, raft.node(), epoch, MOVE_LEADERS_TIMEOUT).await;
+    let time_limit = raft.timeout_scale().of(MOVE_LEADERS_TIMEOUT);
+    let result = controller::move_leaders_away(raft, raft.node(), epoch, time_limit).await;
     match &result {
         Ok(()) => partitions.applied(raft.image().index()).await,
         Err(error) => {
@@ -198,7 +204,8 @@ pub(super) async fn move_leaders_away(
 /// Fences this node, which removes it from all ISRs at once. The heartbeats must have stopped,
 /// because they would unfence it.
 pub(super) async fn leave_isrs(raft: &RaftNode, epoch: BrokerEpoch) {
-    if let Err(error) = controller::leave_isrs(raft, raft.node(), epoch, LEAVE_ISRS_TIMEOUT).await {
+    let time_limit = raft.timeout_scale().of(LEAVE_ISRS_TIMEOUT);
+    if let Err(error) = controller::leave_isrs(raft, raft.node(), epoch, time_limit).await {
         tracing::warn!(%error, "could not leave the ISRs before the shutdown");
     }
 }
@@ -212,7 +219,7 @@ pub(super) async fn transfer_raft_leadership(raft: &RaftNode) {
         return;
     };
     let transfer = raft.transfer_leadership(successor);
-    match tokio::time::timeout(RAFT_TRANSFER_TIMEOUT, transfer).await {
+    match tokio::time::timeout(raft.timeout_scale().of(RAFT_TRANSFER_TIMEOUT), transfer).await {
         Ok(Ok(())) => tracing::info!(to = successor.get(), "transferred the Raft leadership"),
         Ok(Err(error)) => tracing::warn!(%error, "could not transfer the Raft leadership"),
         Err(_elapsed) => tracing::warn!("the transfer of the Raft leadership timed out"),

@@ -51,6 +51,7 @@ impl MetadataServices {
             node: identity.node,
             directory: identity.directory,
             address: addresses.grpc.to_string(),
+            timeout_scale: config.timeout_scale,
         };
         let options = raft_group::raft_options(io, limits, dir, &local_node, fatal_errors);
         let found = raft_group::open_data_dir(&options, dir, config.durability)?;
@@ -99,6 +100,6 @@ pub(super) fn controller_options(settings: &Settings) -> ControllerOptions {
         unclean_leader_election: config.unclean_leader_election_enable,
         health_enable: config.chronik_health_enable,
         recovery_time: settings.config().health_recovery_time,
-        ..ControllerOptions::default()
+        ..ControllerOptions::scaled(settings.config().timeout_scale)
     }
 }

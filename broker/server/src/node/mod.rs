@@ -301,7 +301,7 @@ impl Planes {
             disk: disk.clone(),
             further_disks: storage.watchdogs.clone(),
             link_metrics: link_metrics.clone(),
-            link_faults: parking_lot::Mutex::default(),
+            links: parking_lot::Mutex::default(),
             withdrawal: withdrawal.clone(),
         });
         let mut registration_tasks = TaskGroup::new();
@@ -338,6 +338,7 @@ impl Planes {
         let partitions =
             ReplicaManager::new(local_node.node, epoch, logs.clone(), settings.clone());
         partitions.expect_repairs();
+        partitions.set_timeout_scale(local_node.timeout_scale);
         grpc_server.serve_replicas(&local_node, &partitions);
         let mut replica_tasks = TaskGroup::new();
         replica_tasks.spawn("raise the format of the data directory", |stop| {

@@ -46,6 +46,7 @@ impl ReplicationServices<'_> {
             node: self.local_node.node,
             directory: self.local_node.directory,
             epoch: self.epoch,
+            timeout_scale: self.local_node.timeout_scale,
         };
         let images = self.raft.subscribe();
         let receiver = WalReceiver::new(

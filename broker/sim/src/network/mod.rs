@@ -13,7 +13,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_base::io::net::{Connection, Listener, Network, NetworkFuture};
+use chronik_base::io::net::{Connection, Listener, Network, NetworkFuture, PacketCounts};
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -31,6 +31,15 @@ pub(super) const WAL_PORT: u16 = 9291;
 const DIAL_RETRY_INTERVAL: Duration = Duration::from_millis(300);
 /// Number of attempts after which a connection fails.
 const MAX_DIAL_ATTEMPTS: u32 = 60;
+/// TCP sends a lost packet again after this time, which doubles with each further loss.
+const RETRANSMISSION_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// What happens to the messages between one machine and the others, besides their latency.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Uplink {
+    pub(super) delay: Duration,
+    pub(super) loss_percent: u32,
+}
 
 /// The delay of messages.
 #[derive(Debug, Clone, Copy)]
@@ -61,6 +70,8 @@ struct SimConnection {
     closed: [bool; 2],
     /// The bytes that each side has written.
     written: [ByteQueue; 2],
+    /// Of each side. Each write is one packet, and counts as delivered here while it is on its way.
+    packets: [PacketCounts; 2],
 }
 
 /// How one side of a connection ends.
@@ -87,6 +98,7 @@ struct NetworkState {
     running_processes: BTreeSet<ProcessId>,
     /// Cut links: from machine, to machine, and the port of the affected connections.
     cuts: BTreeSet<(i32, i32, u16)>,
+    uplinks: BTreeMap<i32, Uplink>,
     listeners: SimListeners,
     connections: BTreeMap<u64, SimConnection>,
     last_connection: u64,
@@ -116,12 +128,32 @@ impl NetworkState {
 
     /// Returns the delay of the next bytes that one side of a connection writes.
     fn write_delay(&mut self, connection: u64, side: usize) -> Duration {
-        let port = self.connections.get(&connection).map(|it| it.port);
-        if side == 1 && port == Some(METADATA_PORT) {
-            self.delay() + self.grpc_response_delay
-        } else {
-            self.delay()
+        let mut delay = self.delay();
+        let Some(known) = self.connections.get(&connection) else {
+            return delay;
+        };
+        if side == 1 && known.port == METADATA_PORT {
+            delay += self.grpc_response_delay;
         }
+        let (uplink_delay, losses) = self.cross_uplinks(known.processes.map(|it| it.machine));
+        if let Some(known) = self.connections.get_mut(&connection) {
+            known.packets[side].retransmitted += losses;
+        }
+        delay + uplink_delay
+    }
+
+    /// The additional delay of a packet between two machines, and how often it is lost.
+    fn cross_uplinks(&mut self, [one, other]: [i32; 2]) -> (Duration, u32) {
+        let uplink = self.uplinks.get(&one).or(self.uplinks.get(&other));
+        let Some(uplink) = uplink.filter(|_| one != other) else {
+            return (Duration::ZERO, 0);
+        };
+        let losses = (0..8).take_while(|_| self.rng.random_ratio(uplink.loss_percent, 100));
+        let losses = losses.count() as u32;
+        (
+            uplink.delay + RETRANSMISSION_TIMEOUT * ((1 << losses) - 1),
+            losses,
+        )
     }
 
     fn is_cut(&self, from: i32, to: i32, port: u16) -> bool {
@@ -177,6 +209,7 @@ impl SimNetwork {
             machines_without_power: BTreeSet::new(),
             running_processes: BTreeSet::new(),
             cuts: BTreeSet::new(),
+            uplinks: BTreeMap::new(),
             listeners: BTreeMap::new(),
             connections: BTreeMap::new(),
             last_connection: 0,
@@ -264,10 +297,15 @@ impl SimNetwork {
         self.0.lock().grpc_response_delay = delay;
     }
 
-    /// Ends all cuts, and the delay of responses.
+    pub(super) fn set_uplink(&self, machine: i32, uplink: Uplink) {
+        self.0.lock().uplinks.insert(machine, uplink);
+    }
+
+    /// Ends all cuts, losses and additional delays.
     pub(super) fn heal(&self) {
         let mut net = self.0.lock();
         net.cuts.clear();
+        net.uplinks.clear();
         net.grpc_response_delay = Duration::ZERO;
         net.wake_all();
     }
@@ -340,6 +378,7 @@ impl ProcessNetwork {
                 port,
                 closed: [false; 2],
                 written: [ByteQueue::default(), ByteQueue::default()],
+                packets: [PacketCounts::default(); 2],
             },
         );
         drop(net);
@@ -368,7 +407,9 @@ impl Network for ProcessNetwork {
             for _ in 0..MAX_DIAL_ATTEMPTS {
                 let round_trip = {
                     let mut net = self.net.0.lock();
-                    net.delay() + net.delay()
+                    let machines = [self.process.machine, to.0];
+                    let mut one_way = || net.delay() + net.cross_uplinks(machines).0;
+                    one_way() + one_way()
                 };
                 sleep(round_trip).await;
                 match self.dial_once(to) {
@@ -381,6 +422,7 @@ impl Network for ProcessNetwork {
                             .get(&to)
                             .map(|(_, listener)| listener.clone());
                         let accepted = Connection {
+                            packets: Some(accepted.counter()),
                             stream: Box::new(accepted),
                             peer: socket_address(self.process.machine, 0),
                             identity: None,
@@ -388,6 +430,7 @@ impl Network for ProcessNetwork {
                         let is_accepted =
                             listener.is_some_and(|listener| listener.send(accepted).is_ok());
                         let dialled = Connection {
+                            packets: Some(dialled.counter()),
                             stream: Box::new(dialled),
                             peer: socket_address(to.0, to.1),
                             identity: None,

@@ -3,10 +3,12 @@
 use std::collections::VecDeque;
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use chronik_base::io::net::{PacketCounter, PacketCounts};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep_until};
 
@@ -90,6 +92,30 @@ pub(super) struct SimStream {
     timer: Option<Pin<Box<Sleep>>>,
 }
 
+struct SimPacketCounter {
+    net: SimNetwork,
+    connection: u64,
+    side: usize,
+}
+
+impl PacketCounter for SimPacketCounter {
+    fn counts(&self) -> Option<PacketCounts> {
+        let net = self.net.0.lock();
+        let connection = net
+            .connections
+            .get(&self.connection)
+            .filter(|it| !it.closed[self.side])?;
+        let (written, unread) = (
+            connection.packets[self.side],
+            connection.written[self.side].chunks.len(),
+        );
+        Some(PacketCounts {
+            delivered: written.delivered - unread as u32,
+            ..written
+        })
+    }
+}
+
 /// The result of an attempt to read.
 enum ReadResult {
     /// Bytes were read, or the stream has ended.
@@ -108,6 +134,14 @@ impl SimStream {
             side,
             timer: None,
         }
+    }
+
+    pub(super) fn counter(&self) -> Arc<dyn PacketCounter> {
+        Arc::new(SimPacketCounter {
+            net: self.net.clone(),
+            connection: self.connection,
+            side: self.side,
+        })
     }
 
     fn try_read(&self, cx: &Context<'_>, buf: &mut ReadBuf<'_>) -> io::Result<ReadResult> {
@@ -229,6 +263,7 @@ impl AsyncWrite for SimStream {
         let arrival = arrival(delay, queue.last_arrival);
         queue.last_arrival = Some(arrival);
         queue.len += count;
+        connection.packets[side].delivered += 1;
         queue
             .chunks
             .push_back((arrival, Bytes::copy_from_slice(&bytes[..count])));

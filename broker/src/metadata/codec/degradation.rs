@@ -21,6 +21,13 @@ pub(in crate::metadata) fn degraded_to(node: NodeId, cause: &Degradation) -> pro
         Degradation::BrokenLinks { peers } => Cause::BrokenLinks(proto::BrokenLinks {
             peers: peers.iter().map(|it| it.get()).collect(),
         }),
+        &Degradation::PacketLoss {
+            percent,
+            others_percent,
+        } => Cause::PacketLoss(proto::PacketLoss {
+            percent,
+            others_percent,
+        }),
         &Degradation::Unreliable { outages } => Cause::Unreliable(proto::Unreliable { outages }),
         Degradation::Maintenance => Cause::Maintenance(proto::Maintenance {}),
     };
@@ -40,6 +47,10 @@ pub(in crate::metadata) fn degraded_from(
         },
         Cause::BrokenLinks(it) => Degradation::BrokenLinks {
             peers: (it.peers.into_iter().map(NodeId::try_from)).collect::<Result<_, _>>()?,
+        },
+        Cause::PacketLoss(it) => Degradation::PacketLoss {
+            percent: it.percent,
+            others_percent: it.others_percent,
         },
         Cause::Unreliable(proto::Unreliable { outages }) => Degradation::Unreliable { outages },
         Cause::Maintenance(proto::Maintenance {}) => Degradation::Maintenance,

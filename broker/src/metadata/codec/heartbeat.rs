@@ -10,7 +10,7 @@ use super::degradation::micros;
 use super::{DecodeError, directory_from, directory_to};
 use crate::metadata::clocks::{ClockConsensus, ClockReport};
 use crate::metadata::heartbeat::{
-    DiskState, Heartbeat, HeartbeatReply, LinkFault, LinkFaults, SyncReport,
+    DiskState, Heartbeat, HeartbeatReply, LinkFault, LinkReport, PacketLoss, SyncReport,
 };
 use crate::metadata::proto;
 
@@ -51,24 +51,38 @@ pub fn encode_heartbeat(heartbeat: &Heartbeat) -> Vec<u8> {
     .encode_to_vec()
 }
 
-fn links_to(links: &LinkFaults) -> proto::FailedLinks {
+fn links_to(links: &LinkReport) -> proto::FailedLinks {
     let with = |fault| {
-        let links = links.iter().filter(|(_, it)| **it == fault);
+        let links = links.faults.iter().filter(|(_, it)| **it == fault);
         links.map(|(node, _)| node.get()).collect()
     };
     proto::FailedLinks {
         blocking: with(LinkFault::Blocking),
         unsteady: with(LinkFault::Unsteady),
+        losses: (links.losses.iter())
+            .map(|(peer, loss)| proto::LossToPeer {
+                peer: peer.get(),
+                recent: loss.recent,
+                sustained: loss.sustained,
+            })
+            .collect(),
     }
 }
 
-fn links_from(links: &proto::FailedLinks) -> Result<LinkFaults, DecodeError> {
+fn links_from(links: &proto::FailedLinks) -> Result<LinkReport, DecodeError> {
     let unsteady = links.unsteady.iter().map(|it| (*it, LinkFault::Unsteady));
     let blocking = links.blocking.iter().map(|it| (*it, LinkFault::Blocking));
-    let links = unsteady.chain(blocking);
-    links
-        .map(|(node, fault)| Ok((node.try_into()?, fault)))
-        .collect()
+    let mut report = LinkReport::default();
+    for (node, fault) in unsteady.chain(blocking) {
+        report.faults.insert(node.try_into()?, fault);
+    }
+    for it in &links.losses {
+        let (recent, sustained) = (it.recent.min(100), it.sustained.min(100));
+        report
+            .losses
+            .insert(it.peer.try_into()?, PacketLoss { recent, sustained });
+    }
+    Ok(report)
 }
 
 pub fn decode_heartbeat(bytes: Bytes) -> Result<Heartbeat, DecodeError> {
@@ -102,9 +116,16 @@ pub fn encode_reply(reply: &HeartbeatReply) -> Vec<u8> {
             fenced,
             degraded,
             full_disks,
+            broken_links,
             reads_disk_state,
             clocks,
         } => Kind::Alive(proto::Alive {
+            broken_links: (broken_links.iter())
+                .map(|(leader, follower)| proto::BrokenLink {
+                    leader: leader.get(),
+                    follower: follower.get(),
+                })
+                .collect(),
             fenced: *fenced,
             degraded: *degraded,
             reads_disk_state: *reads_disk_state,
@@ -143,7 +164,11 @@ pub fn decode_reply(bytes: Bytes) -> Result<HeartbeatReply, DecodeError> {
                 reads_disk_state,
                 majority_time_ms,
                 clock_errors,
+                broken_links,
             }) => HeartbeatReply::Alive {
+                broken_links: (broken_links.iter())
+                    .map(|it| Ok((it.leader.try_into()?, it.follower.try_into()?)))
+                    .collect::<Result<_, DecodeError>>()?,
                 clocks: clock_report_from(majority_time_ms, &clock_errors)?,
                 fenced,
                 degraded,
@@ -202,10 +227,21 @@ mod tests {
                 sustained: Some(Duration::from_secs(2)),
                 bytes_per_second: 9,
             }),
-            links: Some(LinkFaults::from([
-                (NodeId::new(1), LinkFault::Blocking),
-                (NodeId::new(2), LinkFault::Unsteady),
-            ])),
+            links: Some(LinkReport {
+                faults: [
+                    (NodeId::new(1), LinkFault::Blocking),
+                    (NodeId::new(2), LinkFault::Unsteady),
+                ]
+                .into(),
+                losses: [(
+                    NodeId::new(2),
+                    PacketLoss {
+                        recent: 30,
+                        sustained: 20,
+                    },
+                )]
+                .into(),
+            }),
         };
         assert_eq!(
             decode_heartbeat(encode_heartbeat(&heartbeat).into()).expect("what was encoded"),
@@ -216,6 +252,7 @@ mod tests {
             degraded: true,
             reads_disk_state: true,
             full_disks: [NodeId::new(0), NodeId::new(4)].into(),
+            broken_links: [(NodeId::new(1), NodeId::new(2))].into(),
             clocks: ClockReport {
                 consensus,
                 errors_ms: errors.iter().copied().collect(),

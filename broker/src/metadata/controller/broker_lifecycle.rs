@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::ids::{BrokerEpoch, NodeId};
+use chronik_base::io::net::TimeoutScale;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -13,7 +14,7 @@ use super::isolation::{Contact, Isolation, IsolationDetector, leads_only_unrepli
 use super::{ControllerOptions, NodeProber, ProbeResult};
 use crate::metadata::command::{Command, DirectoryReport};
 use crate::metadata::heartbeat::{
-    DiskState, Heartbeat, HeartbeatLink, HeartbeatReply, LinkFaults, SyncReport,
+    DiskState, Heartbeat, HeartbeatLink, HeartbeatReply, LinkReport, SyncReport,
 };
 use crate::metadata::outcome::{Outcome, Refused};
 use crate::metadata::topology::Node;
@@ -51,7 +52,14 @@ pub async fn register_node(
     node: Node,
     acked_may_be_lost: bool,
 ) -> Result<BrokerEpoch, RegisterError> {
-    register_with_directories(plane, node, acked_may_be_lost, None).await
+    register_with_directories(
+        plane,
+        node,
+        acked_may_be_lost,
+        None,
+        TimeoutScale::default(),
+    )
+    .await
 }
 
 /// Like [`register_node`]. A node that has, or had, several data directories also reports on them.
@@ -60,6 +68,7 @@ pub async fn register_with_directories(
     node: Node,
     acked_may_be_lost: bool,
     directories: Option<DirectoryReport>,
+    scale: TimeoutScale,
 ) -> Result<BrokerEpoch, RegisterError> {
     let id = node.id;
     let command = match directories {
@@ -82,7 +91,7 @@ pub async fn register_with_directories(
                 // refusal does not count.
                 let may_end = why == Refused::NodeIdInUse
                     && id_in_use_since.get_or_insert_with(Instant::now).elapsed()
-                        < REGISTRATION_TIMEOUT;
+                        < scale.of(REGISTRATION_TIMEOUT);
                 if !may_end {
                     return Err(RegisterError::Refused { node: id, why });
                 }
@@ -114,7 +123,7 @@ pub trait LocalHealth: Sync {
     /// Of the disk with the metadata.
     fn disk_state(&self) -> DiskState;
     fn sync_times(&self) -> Option<SyncReport>;
-    fn link_faults(&self) -> Option<LinkFaults>;
+    fn links(&self) -> Option<LinkReport>;
     /// Whether any leader or follower is connected.
     fn has_links(&self) -> bool;
     /// Receives what the heartbeats have found out. A node whose disk has stalled, or that is cut off, can't learn
@@ -154,7 +163,7 @@ pub async fn send_heartbeats(
             // The link reads the clock, when it sends.
             time_ms: None,
             syncs: health.sync_times(),
-            links: health.link_faults(),
+            links: health.links(),
         };
         let leader = leader_hint.take().or_else(|| plane.leader());
         // A node whose Raft log waits for the disk does not notice a new leader.

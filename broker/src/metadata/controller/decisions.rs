@@ -148,7 +148,11 @@ impl Controller {
 
     pub fn heartbeat(&mut self, heartbeat: &Heartbeat, now: Duration) -> HeartbeatReply {
         self.health.heartbeat(heartbeat, &self.image, now);
-        self.sessions.heartbeat(heartbeat, &self.image, now)
+        let mut reply = self.sessions.heartbeat(heartbeat, &self.image, now);
+        if let HeartbeatReply::Alive { broken_links, .. } = &mut reply {
+            *broken_links = self.health.broken_links(now);
+        }
+        reply
     }
 
     /// A connection from the node closed, so it may be dead.

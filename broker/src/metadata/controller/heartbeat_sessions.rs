@@ -13,7 +13,7 @@ use chronik_base::ids::{BrokerEpoch, NodeId};
 
 use super::ControllerOptions;
 use crate::metadata::clocks::ClockReadings;
-use crate::metadata::heartbeat::{DiskState, FullDisks, Heartbeat, HeartbeatReply};
+use crate::metadata::heartbeat::{BrokenLinks, DiskState, FullDisks, Heartbeat, HeartbeatReply};
 use crate::metadata::image::Image;
 
 /// The result of a probe.
@@ -153,6 +153,7 @@ impl HeartbeatSessions {
                     degraded: false,
                     reads_disk_state: true,
                     full_disks: self.full_disks(),
+                    broken_links: BrokenLinks::new(),
                     clocks: self.clocks.report(now),
                 }
             } else {
@@ -187,6 +188,7 @@ impl HeartbeatSessions {
             degraded: image.is_degraded(id),
             reads_disk_state: true,
             full_disks: self.full_disks(),
+            broken_links: BrokenLinks::new(),
             clocks: self.clocks.report(now),
         }
     }

@@ -15,6 +15,8 @@
 
 use std::time::Duration;
 
+use chronik_base::io::net::TimeoutScale;
+
 use super::image::Image;
 use super::topology::ConfigResource;
 
@@ -66,9 +68,28 @@ pub struct ControllerOptions {
     pub health_enable: bool,
     /// How long a degraded node must be well, unless it has had relapses.
     pub recovery_time: Duration,
+    /// Of the links. The timeouts above include it.
+    pub timeout_scale: TimeoutScale,
 }
 
 impl ControllerOptions {
+    /// The defaults, with longer timeouts.
+    pub fn scaled(timeout_scale: TimeoutScale) -> Self {
+        Self {
+            heartbeat_interval: Duration::from_millis(200),
+            session_timeout: timeout_scale.of(Duration::from_millis(1500)),
+            probe_after: timeout_scale.of(Duration::from_millis(750)),
+            max_silence: timeout_scale.of(Duration::from_secs(6)),
+            stop_timeout: Duration::from_mins(5),
+            preferred_election_interval: Some(Duration::from_mins(5)),
+            max_drain_moves: 20,
+            unclean_leader_election: false,
+            health_enable: true,
+            recovery_time: Duration::from_secs(10),
+            timeout_scale,
+        }
+    }
+
     /// Whether unwell nodes are degraded, and isolated ones send their clients away.
     fn is_health_enabled(&self, image: &Image) -> bool {
         let dynamic = image.config(&ConfigResource::BrokerDefault, HEALTH_ENABLE);
@@ -85,17 +106,6 @@ impl ControllerOptions {
 
 impl Default for ControllerOptions {
     fn default() -> Self {
-        Self {
-            heartbeat_interval: Duration::from_millis(200),
-            session_timeout: Duration::from_millis(1500),
-            probe_after: Duration::from_millis(750),
-            max_silence: Duration::from_secs(6),
-            stop_timeout: Duration::from_mins(5),
-            preferred_election_interval: Some(Duration::from_mins(5)),
-            max_drain_moves: 20,
-            unclean_leader_election: false,
-            health_enable: true,
-            recovery_time: Duration::from_secs(10),
-        }
+        Self::scaled(TimeoutScale::default())
     }
 }

@@ -3,7 +3,7 @@
 
 use chronik_base::ids::NodeId;
 
-/// Ticks without a leader after which a node stands for election, at least.
+/// Ticks without a leader after which a node stands for election, at least. `chronik.timeout.scale` multiplies them.
 pub(super) const ELECTION_TICKS: usize = 10;
 /// Ticks between a leader's heartbeats.
 pub(super) const HEARTBEAT_TICKS: usize = 2;
@@ -15,11 +15,11 @@ const MAX_CAMPAIGNS: u32 = 5;
 /// candidate needs a round trip and a sync.
 const POSTPONEMENT_TICKS: usize = 2 * HEARTBEAT_TICKS;
 
-/// The election timeout in `term`: one to two times [`ELECTION_TICKS`]. raft-rs would draw it from
+/// The election timeout in `term`: one to two times `least`. raft-rs would draw it from
 /// the thread's random generator. This one depends on the node's seed and the term only, so that
 /// the simulation can reproduce a run.
-pub(super) fn election_timeout_ticks(seed: u64, term: u64) -> usize {
-    ELECTION_TICKS + (mix(seed ^ mix(term)) % ELECTION_TICKS as u64) as usize
+pub(super) fn election_timeout_ticks(least: usize, seed: u64, term: u64) -> usize {
+    least + (mix(seed ^ mix(term)) % least as u64) as usize
 }
 
 /// SplitMix64's finalizer (Steele, Lea, Flood 2014). It turns neighbouring numbers into unrelated
@@ -94,7 +94,7 @@ mod tests {
     fn timeouts_are_one_to_two_times_the_minimum_and_differ() {
         let of = |seed| {
             (0..200)
-                .map(|term| election_timeout_ticks(seed, term))
+                .map(|term| election_timeout_ticks(ELECTION_TICKS, seed, term))
                 .collect::<Vec<_>>()
         };
         assert!(

@@ -9,13 +9,10 @@ use raft::eraftpb::{ConfChange, ConfChangeType};
 use raft::{ProgressState, StateRole};
 
 use super::conf_change::{self, MemberProgress, MembershipChange};
-use super::election::ELECTION_TICKS;
 use super::{MAX_APPENDS_IN_FLIGHT, MemberContact, RaftCore, TICK};
 use crate::metadata::{PeerStatus, RaftRole, RaftStatus};
 use crate::raft::raft_id::RaftId;
 
-/// A member that was silent for more ticks than this does not count as active.
-const MAX_SILENT_TICKS: u64 = 2 * ELECTION_TICKS as u64;
 /// Committed entries that a learner may still lack when it is promoted.
 const MAX_PROMOTION_LAG: u64 = 64;
 
@@ -70,7 +67,8 @@ impl<W> RaftCore<W> {
             let node = RaftId(id).node()?;
             let last_heard = self.contacts.get(&node).and_then(|it| it.last_heard);
             let is_active = node == self.node
-                || last_heard.is_some_and(|tick| self.ticks - tick <= MAX_SILENT_TICKS);
+                || last_heard
+                    .is_some_and(|tick| self.ticks - tick <= self.max_silent_ticks() as u64);
             let is_near = progress.matched > 0 && progress.matched + MAX_PROMOTION_LAG >= committed;
             // The state need not be `Replicate`: after a lost message raft-rs probes, and continues
             // to while it has nothing to send.

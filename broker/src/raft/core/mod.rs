@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use chronik_base::ids::NodeId;
 use chronik_base::io::disk::Disk;
+use chronik_base::io::net::TimeoutScale;
 use election::{ELECTION_TICKS, FailoverCampaigns, HEARTBEAT_TICKS};
 use futures::future::BoxFuture;
 use raft::eraftpb::{Message, MessageType};
@@ -111,6 +112,7 @@ impl<W> RaftCore<W> {
         disk: Arc<dyn Disk>,
         dir: &Path,
         limits: RaftLimits,
+        scale: TimeoutScale,
     ) -> Result<Self, RaftError> {
         let (storage, snapshot) = RaftWalStorage::open(Arc::clone(&disk), dir, limits)?;
         let index = storage.snapshot_index();
@@ -124,7 +126,7 @@ impl<W> RaftCore<W> {
             ));
         }
         let id = RaftId::of(node).0;
-        let config = config(id, index, &limits);
+        let config = config(id, index, &limits, scale);
         let members = storage.initial_state()?.conf_state;
         let applied_term = storage.term(index)?;
         // Entries of earlier processes count too. Otherwise a node that restarts often would never
@@ -172,7 +174,8 @@ impl<W> RaftCore<W> {
     /// itself would let a learner believe in a silent leader forever, because a learner never
     /// stands for election.
     pub fn leader(&self) -> Option<NodeId> {
-        let is_silent = !self.is_leader() && self.raw.raft.election_elapsed >= 2 * ELECTION_TICKS;
+        let is_silent =
+            !self.is_leader() && self.raw.raft.election_elapsed >= self.max_silent_ticks();
         RaftId(self.raw.raft.leader_id)
             .node()
             .filter(|_| !is_silent)
@@ -402,6 +405,11 @@ impl<W> RaftCore<W> {
         self.raw.report_snapshot(RaftId::of(node).0, status);
     }
 
+    /// A member or a leader that was silent for longer does not count.
+    fn max_silent_ticks(&self) -> usize {
+        2 * self.raw.raft.election_timeout()
+    }
+
     fn is_leader(&self) -> bool {
         self.raw.raft.state == StateRole::Leader
     }
@@ -409,16 +417,17 @@ impl<W> RaftCore<W> {
     /// Replaces the random election timeout, which raft-rs draws whenever it resets, by the
     /// repeatable one.
     fn set_election_timeout(&mut self) {
-        let ticks = election::election_timeout_ticks(self.process, self.raw.raft.term);
+        let least = self.raw.raft.election_timeout();
+        let ticks = election::election_timeout_ticks(least, self.process, self.raw.raft.term);
         self.raw.raft.set_randomized_election_timeout(ticks);
     }
 }
 
-fn config(id: u64, applied: u64, limits: &RaftLimits) -> Config {
+fn config(id: u64, applied: u64, limits: &RaftLimits, scale: TimeoutScale) -> Config {
     Config {
         id,
         applied,
-        election_tick: ELECTION_TICKS,
+        election_tick: ELECTION_TICKS * usize::from(scale.factor()),
         heartbeat_tick: HEARTBEAT_TICKS,
         max_size_per_msg: limits.message_bytes,
         max_inflight_msgs: MAX_APPENDS_IN_FLIGHT,

@@ -136,7 +136,7 @@ impl RaftNode {
     ) -> Result<JoinDecision, ProposeError> {
         let node = id.node.get();
         let heard_ago = self.silence_of(id.node).await?;
-        if heard_ago < GONE_AFTER || id.node == self.local.node {
+        if heard_ago < self.local.timeout_scale.of(GONE_AFTER) || id.node == self.local.node {
             if let Some(line) = DUPLICATE_IDS.line() {
                 let left_out = line.left_out();
                 tracing::warn!(

@@ -146,10 +146,14 @@ impl HeartbeatLink for RaftNode {
     fn send<'a>(&'a self, to: NodeId, heartbeat: &'a Heartbeat) -> HeartbeatFuture<'a> {
         Box::pin(async move {
             let reply = self.exchange_heartbeat(to, heartbeat).await?;
-            if let HeartbeatReply::Alive { full_disks, .. } = &reply
-                && *full_disks != **self.full_disks.load()
+            if let HeartbeatReply::Alive {
+                full_disks,
+                broken_links,
+                ..
+            } = &reply
             {
                 self.full_disks.store(Arc::new(full_disks.clone()));
+                self.broken_links.store(Arc::new(broken_links.clone()));
             }
             Ok(reply)
         })

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use chronik_base::ids::NodeId;
 use chronik_base::io::clock::Clock;
 use chronik_base::io::disk::Disk;
-use chronik_base::io::net::Network;
+use chronik_base::io::net::{Network, TimeoutScale};
 use chronik_base::io::rng::Rng;
 use known_members::KnownMembers;
 use parking_lot::Mutex;
@@ -35,8 +35,8 @@ use super::stats::RaftStats;
 use super::storage::{RaftLimits, RaftWalStorage};
 use super::transport::Transport;
 use crate::metadata::{
-    ClusterVersion, Command, FullDisks, HeartbeatSink, Image, Member, Outcome, RaftStatus, State,
-    snapshot,
+    BrokenLinks, ClusterVersion, Command, FullDisks, HeartbeatSink, Image, Member, Outcome,
+    RaftStatus, State, snapshot,
 };
 
 pub(super) mod admission;
@@ -90,6 +90,7 @@ pub struct RaftNode {
     pub(super) heartbeat_sink: OnceLock<Arc<dyn HeartbeatSink>>,
     /// From the last reply to a heartbeat.
     full_disks: ArcSwap<FullDisks>,
+    broken_links: ArcSwap<BrokenLinks>,
     stats: Arc<RaftStats>,
     observer: ObserverSlot,
     pub(super) known_members: Arc<KnownMembers>,
@@ -98,6 +99,10 @@ pub struct RaftNode {
 }
 
 impl RaftNode {
+    pub fn timeout_scale(&self) -> TimeoutScale {
+        self.local.timeout_scale
+    }
+
     /// Whether the directory holds the metadata of a group that was formed or joined.
     pub fn is_formed(options: &RaftOptions) -> Result<bool, RaftError> {
         RaftWalStorage::is_formed(options.disk.as_ref(), &options.dir)
@@ -161,6 +166,7 @@ impl RaftNode {
             Arc::clone(&options.disk),
             &options.dir,
             options.limits,
+            options.local.timeout_scale,
         )?;
         core.track_end(&options.data_dir)?;
         if options.has_crashed {
@@ -199,6 +205,7 @@ impl RaftNode {
             transport: transport.clone(),
             heartbeat_sink: OnceLock::new(),
             full_disks: ArcSwap::default(),
+            broken_links: ArcSwap::default(),
             stats: Arc::clone(core.stats()),
             observer: Arc::clone(&core.observer),
             known_members,

@@ -15,7 +15,8 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot, watch};
 
 use super::{RaftNode, units_of};
 use crate::metadata::{
-    Command, FullDisks, Image, MetadataPlane, Outcome, Proposal, ProposeError, Refused, codec,
+    BrokenLinks, Command, FullDisks, Image, MetadataPlane, Outcome, Proposal, ProposeError,
+    Refused, codec,
 };
 use crate::raft::driver::LeaderAndTerm;
 use crate::raft::driver_input::{DriverInput, ProposalWaiter};
@@ -75,6 +76,10 @@ impl MetadataPlane for RaftNode {
 
     fn full_disks(&self) -> Arc<FullDisks> {
         self.full_disks.load_full()
+    }
+
+    fn broken_links(&self) -> Arc<BrokenLinks> {
+        self.broken_links.load_full()
     }
 }
 

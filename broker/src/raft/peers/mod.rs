@@ -8,7 +8,7 @@ mod frames;
 pub mod proto;
 
 use chronik_base::ids::NodeId;
-use chronik_base::io::net::{Expected, PeerIdentity};
+use chronik_base::io::net::{Expected, PeerIdentity, TimeoutScale};
 pub(super) use frames::{MessageAssembler, frames_of};
 pub(super) use proto::*;
 use uuid::Uuid;
@@ -24,6 +24,8 @@ pub struct LocalNode {
     pub directory: Uuid,
     /// Where peers reach it: `host:port`.
     pub address: String,
+    /// How long it waits for them.
+    pub timeout_scale: TimeoutScale,
 }
 
 /// A node and its data directory, which together identify a member of the metadata plane.
@@ -266,6 +268,7 @@ mod tests {
             node: id.node,
             directory: id.directory,
             address: String::new(),
+            timeout_scale: TimeoutScale::default(),
         }
     }
 

@@ -8,6 +8,7 @@ use chronik_base::ids::NodeId;
 use chronik_base::io::clock::SystemClock;
 use chronik_base::io::disk::Disk as _;
 use chronik_base::io::disk::sim::{Operation, SimDisk};
+use chronik_base::io::net::TimeoutScale;
 use chronik_base::io::net::real::RealNetwork;
 use chronik_base::io::rng::Rng;
 use parking_lot::Mutex;
@@ -33,6 +34,7 @@ fn options(disk: &SimDisk) -> (RaftOptions, Failures) {
             node: NodeId::new(0),
             directory: uuid::Uuid::from_u128(0x1000),
             address: String::new(),
+            timeout_scale: TimeoutScale::default(),
         },
         dir: PathBuf::from("/data/wal/__meta"),
         data_dir: PathBuf::from("/data"),

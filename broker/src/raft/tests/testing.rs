@@ -12,6 +12,7 @@ use chronik_base::io::clock::SystemClock;
 use chronik_base::io::disk::Disk as _;
 use chronik_base::io::disk::sim::SimDisk;
 use chronik_base::io::grpc;
+use chronik_base::io::net::TimeoutScale;
 use chronik_base::io::net::{Connection, Listener, Network, NetworkFuture};
 use chronik_base::io::rng::Rng;
 use parking_lot::Mutex;
@@ -60,6 +61,7 @@ impl Network for MemoryNetwork {
             stream: Box::new(stream),
             peer: ANY_ADDRESS,
             identity: None,
+            packets: None,
         };
         let listeners = self.listeners.lock();
         // The system chooses one of many addresses. Here it is the last node, which is the one that
@@ -213,6 +215,7 @@ impl TestCluster {
             node: NodeId::new(node),
             directory: Uuid::from_u128(directory),
             address: address_of(node),
+            timeout_scale: TimeoutScale::default(),
         }
     }
 

@@ -100,8 +100,9 @@ impl PeerConnection {
         let (mut use_discovered, mut has_warned) = (false, false);
         let mut lost_at = None;
         let mut vote = None;
+        let dial_timeout = self.context.local.timeout_scale.of(DIAL_TIMEOUT);
         loop {
-            match tokio::time::timeout(DIAL_TIMEOUT, self.dial(use_discovered)).await {
+            match tokio::time::timeout(dial_timeout, self.dial(use_discovered)).await {
                 Ok(Ok(channel)) => {
                     self.channel.store(Some(Arc::new(channel.clone())));
                     let connected = Instant::now();

@@ -5,14 +5,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_base::ids::{BrokerEpoch, NodeId};
-use chronik_base::io::net::PeerIdentity;
+use chronik_base::io::net::{PeerIdentity, TimeoutScale};
 use uuid::Uuid;
 
 use super::frame::{BrokerIdentity, Hello};
+use super::liveness::LINK_TIMEOUT;
 use crate::metadata::{Image, Node};
-
-/// Limits connecting and the handshake together.
-pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// This process, on either end of a link.
 #[derive(Debug, Clone)]
@@ -23,9 +21,19 @@ pub struct LocalBroker {
     pub directory: Uuid,
     /// The epoch of its registration, which stays the same as long as the process lives.
     pub epoch: BrokerEpoch,
+    pub timeout_scale: TimeoutScale,
 }
 
 impl LocalBroker {
+    /// Limits connecting and the handshake together.
+    pub(super) fn handshake_timeout(&self) -> Duration {
+        self.timeout_scale.of(Duration::from_secs(2))
+    }
+
+    pub(super) fn link_timeout(&self) -> Duration {
+        self.timeout_scale.of(LINK_TIMEOUT)
+    }
+
     pub(super) fn identity(&self) -> BrokerIdentity {
         BrokerIdentity {
             node: self.node,
@@ -212,6 +220,7 @@ mod tests {
             node,
             directory,
             epoch,
+            timeout_scale: TimeoutScale::default(),
         }
     }
 

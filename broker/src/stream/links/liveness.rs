@@ -19,14 +19,17 @@ pub(super) const LINK_TIMEOUT: Duration = Duration::from_millis(1_500);
 pub(super) struct Liveness {
     last_received: Instant,
     last_sent: Instant,
+    /// [`LINK_TIMEOUT`], scaled.
+    pub(super) timeout: Duration,
 }
 
 impl Liveness {
     /// The state of a link that is established at `now`.
-    pub(super) fn new(now: Instant) -> Self {
+    pub(super) fn new(now: Instant, timeout: Duration) -> Self {
         Self {
             last_received: now,
             last_sent: now,
+            timeout,
         }
     }
 
@@ -55,12 +58,12 @@ impl Liveness {
     }
 
     pub(super) fn is_timed_out(&self, now: Instant) -> bool {
-        now >= self.last_received + LINK_TIMEOUT
+        now >= self.last_received + self.timeout
     }
 
     /// When a heartbeat is due or the link times out, whichever is first.
     pub(super) fn deadline(&self) -> Instant {
-        (self.last_sent + HEARTBEAT_INTERVAL).min(self.last_received + LINK_TIMEOUT)
+        (self.last_sent + HEARTBEAT_INTERVAL).min(self.last_received + self.timeout)
     }
 }
 
@@ -89,7 +92,7 @@ mod tests {
     #[test]
     fn an_idle_link_needs_heartbeats_and_a_silent_one_times_out() {
         let start = Instant::now();
-        let mut link = Liveness::new(start);
+        let mut link = Liveness::new(start, LINK_TIMEOUT);
         assert_eq!(link.deadline(), start + HEARTBEAT_INTERVAL);
         let later = start + HEARTBEAT_INTERVAL;
         assert!(link.is_heartbeat_due(later) && !link.is_timed_out(later));

@@ -1,13 +1,21 @@
 //! Metrics of links, described in `docs/reference/metrics.md`.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use chronik_base::ids::NodeId;
+use chronik_base::io::net::PacketCounter;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
+use tokio::time::Instant;
 
 use super::frame::Lane;
+use super::packet_loss::PacketLossMeter;
+use crate::metadata::heartbeat::PacketLosses;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct LinkLabels {
@@ -16,6 +24,23 @@ struct LinkLabels {
     lane: &'static str,
     /// `follower` for a link to a follower, `leader` for a link from a leader.
     peer_is: &'static str,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct PeerLabels {
+    peer: i32,
+}
+
+#[derive(Debug, Clone)]
+struct AckLatencies(Family<PeerLabels, Histogram>);
+
+impl Default for AckLatencies {
+    /// From 1 ms to 4 s.
+    fn default() -> Self {
+        Self(Family::new_with_constructor(|| {
+            Histogram::new(exponential_buckets(0.001, 4.0, 7))
+        }))
+    }
 }
 
 /// The metrics of all links of this node.
@@ -33,6 +58,10 @@ pub struct LinkMetrics {
     partitions: Family<LinkLabels, Gauge>,
     in_flight: Family<LinkLabels, Gauge>,
     queued_bytes: Family<LinkLabels, Gauge>,
+    ack_latencies: AckLatencies,
+    delivered_packets: Family<PeerLabels, Counter>,
+    lost_packets: Family<PeerLabels, Counter>,
+    packet_loss: PacketLossMeter,
     /// The bytes of all batches that were sent to followers.
     replication_bytes_out: Counter,
     /// The sum of `up`.
@@ -116,6 +145,42 @@ impl LinkMetrics {
             Unit::Bytes,
             self.queued_bytes.clone(),
         );
+        registry.register_with_unit(
+            "ack_latency",
+            "Time from sending a batch until the follower has flushed it, for one batch at a time",
+            Unit::Seconds,
+            self.ack_latencies.0.clone(),
+        );
+        registry.register(
+            "delivered_packets",
+            "TCP segments that have reached the peer",
+            self.delivered_packets.clone(),
+        );
+        registry.register(
+            "lost_packets",
+            "TCP segments that had to be sent to the peer again",
+            self.lost_packets.clone(),
+        );
+    }
+
+    /// Counts the packets of a link until it is closed.
+    pub(super) fn count_packets(&self, peer: NodeId, counter: Option<Arc<dyn PacketCounter>>) {
+        if let Some(counter) = counter {
+            self.packet_loss.add(peer, counter);
+        }
+    }
+
+    /// Must be called a few times a second.
+    pub(in crate::stream) fn measure_packet_loss(&self, now: Instant) -> PacketLosses {
+        self.packet_loss.measure(now, |peer, packets| {
+            let labels = PeerLabels { peer: peer.get() };
+            self.delivered_packets
+                .get_or_create(&labels)
+                .inc_by(packets.delivered);
+            self.lost_packets
+                .get_or_create(&labels)
+                .inc_by(packets.lost);
+        })
     }
 
     /// Counts a new link to a follower as up, until the result is dropped.
@@ -166,6 +231,11 @@ impl LinkMetrics {
             in_flight: self.in_flight.get_or_create_owned(&labels),
             queued_bytes: self.queued_bytes.get_or_create_owned(&labels),
             replication_bytes_out: self.replication_bytes_out.clone(),
+            ack_latency: (labels.peer_is == "follower").then(|| {
+                self.ack_latencies
+                    .0
+                    .get_or_create_owned(&PeerLabels { peer: labels.peer })
+            }),
             reported: [0; 3],
         }
     }
@@ -179,6 +249,7 @@ pub(super) struct SessionCounts {
     pub(super) batch_bytes: u64,
     pub(super) rejects: u64,
     pub(super) overflows: u64,
+    pub(super) ack_latency: Option<Duration>,
 }
 
 /// The metrics of one established link.
@@ -198,6 +269,8 @@ pub(super) struct LinkCounters {
     in_flight: Gauge,
     queued_bytes: Gauge,
     replication_bytes_out: Counter,
+    /// `None` on the follower.
+    ack_latency: Option<Histogram>,
     /// This link's share of `partitions`, `in_flight` and `queued_bytes`. The gauges are sums over
     /// the live lanes to a follower.
     reported: [i64; 3],
@@ -219,6 +292,9 @@ impl LinkCounters {
         self.batches.inc_by(counts.batches);
         self.batch_bytes.inc_by(counts.batch_bytes);
         self.replication_bytes_out.inc_by(counts.batch_bytes);
+        if let (Some(histogram), Some(latency)) = (&self.ack_latency, counts.ack_latency) {
+            histogram.observe(latency.as_secs_f64());
+        }
     }
 
     pub(super) fn set_gauges(&mut self, partitions: usize, in_flight: u64, queued_bytes: usize) {
@@ -261,6 +337,7 @@ mod tests {
         for batch_bytes in [30, 40] {
             link.add_session_counts(SessionCounts {
                 batch_bytes,
+                ack_latency: Some(Duration::from_millis(250)),
                 ..SessionCounts::default()
             });
         }
@@ -277,6 +354,7 @@ mod tests {
             format!("chronik_replication_received_bytes_total{to_follower} 20"),
             format!("chronik_replication_batch_bytes_total{to_follower} 70"),
             format!("chronik_replication_queued_bytes{to_follower} 3"),
+            "chronik_replication_ack_latency_seconds_sum{peer=\"2\"} 0.5".to_owned(),
         ] {
             assert!(text.contains(&line), "{line} in\n{text}");
         }

@@ -64,6 +64,7 @@ mod frame_io;
 mod handshake;
 mod liveness;
 mod metrics;
+mod packet_loss;
 mod partition_map;
 mod receiver;
 mod sender;

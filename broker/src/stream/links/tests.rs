@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use chronik_base::ids::NodeId;
 use chronik_base::io::net::Network;
+use chronik_base::io::net::TimeoutScale;
 use chronik_base::io::net::real::RealNetwork;
 use chronik_base::io::net::tls::TlsNetwork;
 use chronik_base::io::net::tls::testing::Authority;
@@ -131,6 +132,7 @@ impl Cluster {
             node: node.id,
             directory: node.directory,
             epoch: node.epoch,
+            timeout_scale: TimeoutScale::default(),
         }
     }
 

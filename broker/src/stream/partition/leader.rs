@@ -428,11 +428,19 @@ impl Partition {
         {
             return;
         }
-        if let Some((planner, inputs)) = state.isr_planner(self.log.offsets().log_end, lag_max) {
+        let planner = state.isr_planner(self.log.offsets().log_end, lag_max);
+        let awaited = planner.and_then(|(planner, inputs)| {
             planner.tick(now, inputs);
-        }
+            planner.follower_to_await(now, inputs)
+        });
+        let is_released = (state.leader_mut()).is_some_and(|it| it.isr.await_follower(awaited));
+        let due = is_released.then(|| self.advance_leader(&mut state));
         self.update_purge_holds(&state, now, lag_max);
         self.send_leader_offsets(&state);
+        drop(state);
+        if let Some(due) = due {
+            due.notify();
+        }
     }
 
     /// The change of the ISR that this leader wants now, if any. From here on the change is an open

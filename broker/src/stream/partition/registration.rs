@@ -123,7 +123,11 @@ impl Partition {
         due: &mut DueWaiters,
     ) {
         let epoch = registration.leader_epoch;
-        let mut isr_planner = IsrPlanner::new(self.node, &registration.replicas);
+        let mut isr_planner = IsrPlanner::new(
+            self.node,
+            &registration.replicas,
+            self.signals.timeout_scale(),
+        );
         let is_mirror = state.is_mirror();
         // The epoch of a mirror is raised in steps of any size (mirroring rule 5).
         let continues = was_mirror == is_mirror

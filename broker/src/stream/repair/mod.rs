@@ -153,11 +153,11 @@ impl Repairs {
         &self,
         wanted: BTreeMap<NodeId, Vec<TopicPartition>>,
     ) -> BTreeMap<(TopicPartition, NodeId), ReplicaSummary> {
+        let time_limit = self.manager.signals.timeout_scale().of(DESCRIBE_TIMEOUT);
         let ask = async |(&node, ids): (&NodeId, &Vec<TopicPartition>)| {
             let mut found = Vec::new();
             for ids in ids.chunks(MAX_DESCRIBED) {
-                let answer =
-                    timeout(DESCRIBE_TIMEOUT, self.peers.describe(node, ids.to_vec())).await;
+                let answer = timeout(time_limit, self.peers.describe(node, ids.to_vec())).await;
                 match answer.unwrap_or_else(|elapsed| Err(elapsed.to_string())) {
                     Ok(summaries) => {
                         let summaries = ids.iter().zip(summaries);

@@ -18,6 +18,7 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use chronik_base::ids::{
     BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, TopicId, TopicPartition,
 };
+use chronik_base::io::net::TimeoutScale;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -175,6 +176,11 @@ impl ReplicaManager {
     /// that has checked it.
     pub fn expect_repairs(&self) {
         self.signals.enable_repairs();
+    }
+
+    /// May be called once, before the first image is applied.
+    pub fn set_timeout_scale(&self, scale: TimeoutScale) {
+        self.signals.set_timeout_scale(scale);
     }
 
     /// Applies the current registrations of these replicas again, because they have met a prerequisite.

@@ -77,6 +77,7 @@ impl Network for ProbeNetwork {
                 stream: Box::new(stream),
                 peer: connection.peer,
                 identity: None,
+                packets: None,
             })
         })
     }

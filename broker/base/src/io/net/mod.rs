@@ -3,8 +3,10 @@
 
 pub mod listen;
 mod names;
+mod packets;
 pub mod plain;
 pub mod real;
+mod timeout_scale;
 pub mod tls;
 
 use std::fmt;
@@ -12,7 +14,10 @@ use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 
+pub use packets::{PacketCounter, PacketCounts};
+pub use timeout_scale::TimeoutScale;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// The future that [`Network`] and [`Listener`] return.
@@ -30,6 +35,8 @@ pub struct Connection {
     pub peer: SocketAddr,
     /// The peer's authenticated identity; `None` if the network does not authenticate peers.
     pub identity: Option<PeerIdentity>,
+    /// `None` if the network has no packets.
+    pub packets: Option<Arc<dyn PacketCounter>>,
 }
 
 /// The identity in a peer's certificate.

@@ -10,6 +10,7 @@ use tokio::net::{TcpListener, TcpStream, lookup_host};
 
 use super::listen::{ListenOptions, listen};
 use super::names::Resolver;
+use super::packets::CountedStream;
 use super::{Connection, Listener, Network, NetworkFuture};
 
 /// An idle connection is probed after this time. That detects a peer whose machine has vanished,
@@ -93,7 +94,9 @@ fn connection(stream: TcpStream, peer: SocketAddr) -> io::Result<Connection> {
     sockopt::set_tcp_keepidle(&stream, KEEPALIVE_IDLE)?;
     sockopt::set_tcp_keepintvl(&stream, KEEPALIVE_INTERVAL)?;
     sockopt::set_tcp_keepcnt(&stream, KEEPALIVE_PROBES)?;
+    let stream = CountedStream::new(stream);
     Ok(Connection {
+        packets: Some(stream.counter()),
         stream: Box::new(stream),
         peer,
         identity: None,

@@ -7,13 +7,16 @@ use std::time::Duration;
 use chronik_base::ids::NodeId;
 
 use crate::metadata::degradation::Degradation;
-use crate::metadata::heartbeat::SyncReport;
+use crate::metadata::heartbeat::{PacketLosses, SyncReport};
 
 /// A slow disk takes so many times as long as the others, and at least so much longer.
 const SLOW_FACTOR: u32 = 5;
 const SLOW_EXCESS: Duration = Duration::from_millis(30);
 /// A disk that writes more than this must also be slow beside those that write at least half as much.
 const BUSY_BYTES_PER_SECOND: u64 = 4_000_000;
+/// A lossy link loses at least this part of its packets, and so many times as much as the links of the other nodes.
+const LOSSY_PERCENT: u32 = 5;
+const LOSSY_FACTOR: u32 = 5;
 
 /// What the controller knows of one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -21,6 +24,8 @@ pub(super) struct Symptoms {
     pub(super) syncs: Option<SyncReport>,
     /// The nodes to or from which replication fails.
     pub(super) broken_links: BTreeSet<NodeId>,
+    /// Of the worse direction, by the node at the other end.
+    pub(super) losses: PacketLosses,
     /// How often it was lately fenced for its silence.
     pub(super) outages: u32,
     /// Whether its heartbeats cross the network, and have all been on time lately.
@@ -35,6 +40,7 @@ pub(super) fn diagnose(node: NodeId, survey: &Survey) -> Option<Degradation> {
     let others = || survey.iter().filter(|it| *it.0 != node).map(|it| it.1);
     slow_disk(own, others())
         .or_else(|| broken_links(own, others()))
+        .or_else(|| packet_loss(node, own, others()))
         .or_else(|| unreliable(own, others()))
 }
 
@@ -47,17 +53,18 @@ fn slow_disk<'a>(
     let others: Vec<SyncReport> = others.filter_map(|it| it.syncs).collect();
     let is_idle = own.bytes_per_second <= BUSY_BYTES_PER_SECOND;
     let is_as_busy = |it: &&SyncReport| is_idle || it.bytes_per_second >= own.bytes_per_second / 2;
-    let others = upper_median(others.iter())?.max(upper_median(others.iter().filter(is_as_busy))?);
+    let time = |it: &SyncReport| it.recent.max(it.sustained.unwrap_or_default());
+    let as_busy = upper_median(others.iter().filter(is_as_busy).map(time))?;
+    let others = upper_median(others.iter().map(time))?.max(as_busy);
     let limit = (others.saturating_mul(SLOW_FACTOR)).max(others.saturating_add(SLOW_EXCESS));
     (sync_time >= limit).then_some(Degradation::SlowDisk { sync_time, others })
 }
 
-/// Of two disks, this is the time of the slower one.
-fn upper_median<'a>(disks: impl Iterator<Item = &'a SyncReport>) -> Option<Duration> {
-    let times = disks.map(|it| it.recent.max(it.sustained.unwrap_or_default()));
-    let mut times: Vec<Duration> = times.collect();
-    times.sort_unstable();
-    times.get(times.len() / 2).copied()
+/// Of two values, this is the greater one.
+fn upper_median<T: Ord + Copy>(values: impl Iterator<Item = T>) -> Option<T> {
+    let mut values: Vec<T> = values.collect();
+    values.sort_unstable();
+    values.get(values.len() / 2).copied()
 }
 
 /// One broken link has two ends, and blames neither. Their leaders remove each other from the ISRs.
@@ -70,6 +77,28 @@ fn broken_links<'a>(
         let peers = own.broken_links.iter().copied().collect();
         Degradation::BrokenLinks { peers }
     })
+}
+
+/// As with broken links, it takes two.
+fn packet_loss<'a>(
+    node: NodeId,
+    own: &Symptoms,
+    others: impl Iterator<Item = &'a Symptoms>,
+) -> Option<Degradation> {
+    let mut percents: Vec<u32> = own.losses.values().map(|it| it.sustained).collect();
+    percents.sort_unstable();
+    let percent = *percents.iter().nth_back(1)?;
+    let highest_loss = |other: &Symptoms| {
+        let losses = other.losses.iter().filter(|(peer, _)| **peer != node);
+        losses.map(|(_, it)| it.recent).max().unwrap_or(0)
+    };
+    let others_percent = upper_median(others.map(highest_loss))?;
+    (percent >= LOSSY_PERCENT.max(others_percent * LOSSY_FACTOR)).then_some(
+        Degradation::PacketLoss {
+            percent,
+            others_percent,
+        },
+    )
 }
 
 /// The controller's own network may be at fault, unless another node has no trouble to reach it.
@@ -91,6 +120,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::metadata::heartbeat::PacketLoss;
 
     const NONE: [i32; 0] = [];
 
@@ -149,6 +179,37 @@ mod tests {
         assert_eq!(blamed(with_broken(3, &[(1, 0), (1, 2), (0, 2)])), NONE);
     }
 
+    fn with_losses(count: i32, links: &[(i32, i32, u32)]) -> impl Iterator<Item = Symptoms> {
+        (0..count).map(move |node| {
+            let ends = links
+                .iter()
+                .flat_map(|&(a, b, loss)| [(a, b, loss), (b, a, loss)]);
+            let peers = ends.filter(|&(a, b, _)| a == node && b != node);
+            let loss = |recent| PacketLoss {
+                recent,
+                sustained: recent,
+            };
+            Symptoms {
+                losses: peers.map(|it| (NodeId::new(it.1), loss(it.2))).collect(),
+                ..Symptoms::default()
+            }
+        })
+    }
+
+    #[test]
+    fn lost_packets_blame_a_node_only_if_the_others_lose_far_fewer() {
+        for ([to_0, to_2, others], expected) in [
+            ([20, 20, 0], &[1][..]),
+            ([20, 6, 1], &[1]),
+            ([20, 4, 0], &[]),
+            ([20, 20, 5], &[]),
+            ([20, 20, 20], &[]),
+        ] {
+            let links = [(1, 0, to_0), (1, 2, to_2), (0, 2, others)];
+            assert_eq!(blamed(with_losses(3, &links)), expected, "{links:?}");
+        }
+    }
+
     #[test]
     fn outages_blame_a_node_only_if_another_reaches_the_controller() {
         let node = |(outages, is_punctual)| Symptoms {
@@ -170,6 +231,16 @@ mod tests {
         #[test]
         fn disks_never_blame_a_majority(disks in prop::collection::vec((0..3000_u64, 0..9_u64), 1..9)) {
             prop_assert!(blamed(disks.iter().copied().map(disk)).len() * 2 <= disks.len());
+        }
+
+        #[test]
+        fn lost_packets_never_blame_a_majority(
+            count in 1..7,
+            links in prop::collection::btree_map((0..7, 0..7), 0..100_u32, 0..20),
+        ) {
+            let links = links.into_iter().filter(|((a, b), _)| a < b && *b < count);
+            let links: Vec<_> = links.map(|((a, b), loss)| (a, b, loss)).collect();
+            prop_assert!(blamed(with_losses(count, &links)).len() as i32 * 2 <= count);
         }
 
         #[test]

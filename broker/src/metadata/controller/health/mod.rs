@@ -21,7 +21,7 @@ use self::observations::Observations;
 use super::ControllerOptions;
 use crate::metadata::capability::Capability;
 use crate::metadata::degradation::Degradation;
-use crate::metadata::heartbeat::{DiskState, Heartbeat};
+use crate::metadata::heartbeat::{BrokenLinks, DiskState, Heartbeat};
 use crate::metadata::image::Image;
 
 /// The least time for which symptoms must last after the empty command. It is also the time between two searches
@@ -34,6 +34,8 @@ const DIAGNOSIS_INTERVAL: Duration = Duration::from_millis(100);
 const RELAPSE_WINDOW: Duration = Duration::from_mins(30);
 const RECOVERY_GROWTH: u32 = 4;
 const MAX_RELAPSES: u32 = 3;
+/// Of those in the reply to a heartbeat.
+const MAX_BROKEN_LINKS: usize = 100;
 
 /// What the controller must do about a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -73,6 +75,8 @@ pub(super) struct NodeHealth {
     observations: Observations,
     /// The nodes that should be degraded, and can be.
     suspects: BTreeMap<NodeId, Degradation>,
+    /// Since when a node has been blamed for lost packets.
+    lossy_since: BTreeMap<NodeId, Duration>,
     next_diagnosis: Duration,
     steps: BTreeMap<NodeId, Step>,
     recoveries: BTreeMap<NodeId, Recovery>,
@@ -81,8 +85,9 @@ pub(super) struct NodeHealth {
 impl NodeHealth {
     pub(super) fn new(local: NodeId, options: &ControllerOptions) -> Self {
         Self {
-            observations: Observations::new(local, options.probe_after),
+            observations: Observations::new(local, options),
             suspects: BTreeMap::new(),
+            lossy_since: BTreeMap::new(),
             next_diagnosis: Duration::ZERO,
             steps: BTreeMap::new(),
             recoveries: BTreeMap::new(),
@@ -95,6 +100,11 @@ impl NodeHealth {
         if image.active_epoch(heartbeat.node).is_none() {
             self.next_diagnosis = now;
         }
+    }
+
+    pub(super) fn broken_links(&self, now: Duration) -> BrokenLinks {
+        let links = self.observations.broken_links(now);
+        links.take(MAX_BROKEN_LINKS).collect()
     }
 
     pub(super) fn update_image(&mut self, image: &Image) {
@@ -225,7 +235,18 @@ impl NodeHealth {
         }
 
         self.suspects.clear();
+        self.lossy_since
+            .retain(|node, _| matches!(diagnosed.get(node), Some(Degradation::PacketLoss { .. })));
         for (node, cause) in diagnosed {
+            let is_confirmed = match cause {
+                Degradation::Unreliable { .. } => self.observations.has_just_returned(node, now),
+                // The reports of all nodes have arrived by then. An empty command would show nothing.
+                Degradation::PacketLoss { .. } => {
+                    now >= *self.lossy_since.entry(node).or_insert(now) + MIN_GRACE
+                        && self.can_others_take_over(node, image)
+                }
+                _ => false,
+            };
             if !is_enabled
                 || !image.supports(Capability::DegradedNodes)
                 || !image
@@ -233,10 +254,13 @@ impl NodeHealth {
             {
                 continue;
             }
-            if !matches!(cause, Degradation::Unreliable { .. }) {
-                self.suspects.insert(node, cause);
-            } else if self.observations.has_just_returned(node, now) {
+            if is_confirmed {
                 actions.push(HealthAction::Degrade(node, cause));
+            } else if matches!(
+                cause,
+                Degradation::SlowDisk { .. } | Degradation::BrokenLinks { .. }
+            ) {
+                self.suspects.insert(node, cause);
             }
         }
         actions

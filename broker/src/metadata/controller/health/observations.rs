@@ -6,13 +6,16 @@ use std::time::Duration;
 use chronik_base::ids::{BrokerEpoch, NodeId};
 
 use super::diagnosis::{Survey, Symptoms};
+use crate::metadata::controller::ControllerOptions;
 use crate::metadata::heartbeat::{
-    DiskState, Heartbeat, LINK_FAILURE_MEMORY, LinkFault, SyncReport,
+    DiskState, Heartbeat, LINK_FAILURE_MEMORY, LinkFault, PacketLosses, SyncReport,
 };
 use crate::metadata::image::Image;
 
 /// A link for which no ISR waits counts as broken after this time, which takes several failures.
 const UNSTEADY_LIMIT: Duration = LINK_FAILURE_MEMORY.saturating_mul(2);
+/// How long a report of lost packets counts. The next heartbeats may well be lost too.
+const LOSS_MEMORY: Duration = Duration::from_secs(5);
 const OUTAGE_MEMORY: Duration = Duration::from_mins(10);
 const MAX_OUTAGES: usize = 100;
 /// How long a late heartbeat keeps a node from counting as punctual.
@@ -30,6 +33,7 @@ pub(super) struct Observation {
     syncs: Option<SyncReport>,
     /// Each follower with its fault, and since when it has had any. `None` while the node starts.
     links: Option<BTreeMap<NodeId, (LinkFault, Duration)>>,
+    losses: PacketLosses,
     last_late: Option<Duration>,
     /// When its last delayed heartbeats have arrived, the newest first.
     delays: VecDeque<Duration>,
@@ -43,14 +47,16 @@ pub(super) struct Observations {
     local: NodeId,
     /// A longer time between two heartbeats is late.
     late_after: Duration,
+    unsteady_limit: Duration,
     nodes: BTreeMap<NodeId, Observation>,
 }
 
 impl Observations {
-    pub(super) fn new(local: NodeId, late_after: Duration) -> Self {
+    pub(super) fn new(local: NodeId, options: &ControllerOptions) -> Self {
         Self {
             local,
-            late_after,
+            late_after: options.probe_after,
+            unsteady_limit: options.timeout_scale.of(UNSTEADY_LIMIT),
             nodes: BTreeMap::new(),
         }
     }
@@ -77,6 +83,7 @@ impl Observations {
             is_fenced: node.fenced,
             syncs: None,
             links: None,
+            losses: PacketLosses::new(),
             last_late: None,
             delays: VecDeque::new(),
             outages: VecDeque::new(),
@@ -97,11 +104,16 @@ impl Observations {
         let before = known.links.take().unwrap_or_default();
         let since = |peer| before.get(peer).map_or(now, |it| it.1);
         known.links = heartbeat.links.as_ref().map(|links| {
-            let links = links.iter();
+            let links = links.faults.iter();
             links
                 .map(|(peer, &fault)| (*peer, (fault, since(peer))))
                 .collect()
         });
+        known.losses = heartbeat
+            .links
+            .as_ref()
+            .map(|it| it.losses.clone())
+            .unwrap_or_default();
         (known.received_at, known.disk, known.syncs) = (now, heartbeat.disk, heartbeat.syncs);
     }
 
@@ -132,8 +144,11 @@ impl Observations {
 
     /// Whether its next heartbeat is not late. A node that has just died is not fenced yet.
     pub(super) fn is_heard(&self, node: NodeId, now: Duration) -> bool {
-        let is_heard = |it: &Observation| now.saturating_sub(it.received_at) <= self.late_after;
-        self.nodes.get(&node).is_some_and(is_heard)
+        self.get(node).is_some_and(|it| self.is_on_time(it, now))
+    }
+
+    fn is_on_time(&self, node: &Observation, now: Duration) -> bool {
+        now.saturating_sub(node.received_at) <= self.late_after
     }
 
     /// Whether its last outage has ended within the time of one heartbeat or two.
@@ -164,18 +179,38 @@ impl Observations {
         };
         let nodes = self.nodes.iter();
         let mut survey: Survey = nodes.map(|(&id, it)| (id, symptoms(id, it))).collect();
-        for (from, to, fault, since) in self.failed_links() {
-            if fault == LinkFault::Blocking || now.saturating_sub(since) >= UNSTEADY_LIMIT {
+        for (from, to) in self.broken_links(now) {
+            for (node, peer) in [(from, to), (to, from)] {
+                survey.entry(node).or_default().broken_links.insert(peer);
+            }
+        }
+        let is_current = |it: &Observation| now.saturating_sub(it.received_at) < LOSS_MEMORY;
+        for (&from, observation) in self.nodes.iter().filter(|it| is_current(it.1)) {
+            for (&to, loss) in &observation.losses {
                 for (node, peer) in [(from, to), (to, from)] {
-                    survey.entry(node).or_default().broken_links.insert(peer);
+                    let Some(symptoms) = survey.get_mut(&node) else {
+                        continue;
+                    };
+                    let known = symptoms.losses.entry(peer).or_default();
+                    known.recent = known.recent.max(loss.recent);
+                    known.sustained = known.sustained.max(loss.sustained);
                 }
             }
         }
         survey
     }
 
+    /// The leader and the follower of each.
+    pub(super) fn broken_links(&self, now: Duration) -> impl Iterator<Item = (NodeId, NodeId)> {
+        self.failed_links()
+            .filter_map(move |(from, to, fault, since)| {
+                let has_lasted = now.saturating_sub(since) >= self.unsteady_limit;
+                (fault == LinkFault::Blocking || has_lasted).then_some((from, to))
+            })
+    }
+
     fn is_punctual(&self, node: &Observation, now: Duration, memory: Duration) -> bool {
-        now.saturating_sub(node.received_at) <= self.late_after
+        self.is_on_time(node, now)
             && (node.last_late).is_none_or(|at| now.saturating_sub(at) > memory)
     }
 

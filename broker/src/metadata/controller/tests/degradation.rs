@@ -1,7 +1,7 @@
 //! Tests of when the controller degrades a node, and when the node returns.
 
 use super::*;
-use crate::metadata::heartbeat::{LinkFault, LinkFaults, SyncReport};
+use crate::metadata::heartbeat::{LinkFault, LinkReport, PacketLoss, SyncReport};
 use crate::metadata::{ConfigResource, Degradation};
 
 /// What a node reports.
@@ -14,9 +14,11 @@ enum Report {
     Delayed,
     SyncMs(u64),
     Links(LinkFault, &'static [i32]),
+    /// A fifth of its packets to these nodes.
+    Loses(&'static [i32]),
 }
 
-use Report::{Delayed, Links, Silent, Starting, SyncMs, Well};
+use Report::{Delayed, Links, Loses, Silent, Starting, SyncMs, Well};
 
 const NONE: [i32; 0] = [];
 const SLOW: [Report; 3] = [Well, SyncMs(900), Well];
@@ -42,12 +44,32 @@ impl ControllerHarness {
                 return;
             }
             Delayed if self.now.as_millis() % 600 >= 50 => return,
-            Well | Delayed => (2, Some(LinkFaults::new())),
+            Well | Delayed => (2, Some(LinkReport::default())),
             Starting => (2, None),
-            SyncMs(time) => (time, Some(LinkFaults::new())),
+            SyncMs(time) => (time, Some(LinkReport::default())),
             Links(fault, peers) => {
                 let links = peers.iter().map(|it| (NodeId::new(*it), fault));
-                (2, Some(links.collect()))
+                (
+                    2,
+                    Some(LinkReport {
+                        faults: links.collect(),
+                        ..LinkReport::default()
+                    }),
+                )
+            }
+            Loses(peers) => {
+                let loss = PacketLoss {
+                    recent: 25,
+                    sustained: 20,
+                };
+                let losses = peers.iter().map(|it| (NodeId::new(*it), loss));
+                (
+                    2,
+                    Some(LinkReport {
+                        losses: losses.collect(),
+                        ..LinkReport::default()
+                    }),
+                )
             }
         };
         let heartbeat = Heartbeat {
@@ -129,6 +151,8 @@ fn no_node_is_degraded_if_that_would_not_help() {
         [Well, SyncMs(900), Silent],
         [Well, blocked(&[2]), blocked(&[1])],
         [blocked(&[1, 2]), blocked(&[0, 2]), blocked(&[0, 1])],
+        [Well, Loses(&[2]), Loses(&[1])],
+        [Loses(&[1, 2]), Loses(&[0, 2]), Loses(&[0, 1])],
         [blocked(&[1]), Starting, blocked(&[1])],
         [blocked(&[1]), Silent, blocked(&[1])],
     ] {
@@ -198,6 +222,46 @@ fn a_node_that_comes_and_goes_is_degraded_when_it_returns_for_the_second_time() 
     );
     assert!(harness.seconds_to_return() <= 10);
     assert_eq!(harness.degraded_after(60_000, [Well; 3]), NONE);
+}
+
+#[test]
+fn a_node_that_loses_packets_is_degraded_in_either_direction_and_as_the_controller() {
+    for (reports, expected) in [
+        ([Well, Loses(&[0, 2]), Well], 1),
+        ([Loses(&[1]), Well, Loses(&[1])], 1),
+        ([Loses(&[1]), Silent, Loses(&[1])], 1),
+        ([Loses(&[1, 2]), Loses(&[0]), Loses(&[0])], 0),
+    ] {
+        let mut harness = harness();
+        assert_eq!(harness.degraded_after(400, reports), NONE);
+        assert_eq!(harness.degraded_after(200, [Well; 3]), NONE);
+        assert_eq!(harness.degraded_after(700, reports), [expected]);
+        assert_eq!(
+            harness.cause(),
+            "its links lose 20 % of their packets, those of the others 0 %"
+        );
+        assert_eq!(harness.degraded_after(60_000, reports), [expected]);
+        assert!((10..=11).contains(&harness.seconds_to_return()));
+    }
+}
+
+#[test]
+fn replies_name_a_broken_link_while_it_lasts() {
+    let mut harness = harness();
+    let mut links_after = |time_ms, report| {
+        harness.degraded_after(time_ms, [Well, report, Well]);
+        let heartbeat = Heartbeat {
+            epoch: harness.cluster.epoch(0),
+            ..heartbeat(0)
+        };
+        match harness.controller.heartbeat(&heartbeat, harness.now) {
+            HeartbeatReply::Alive { broken_links, .. } => broken_links.len(),
+            other => panic!("{other:?}"),
+        }
+    };
+    assert_eq!(links_after(100, Links(LinkFault::Blocking, &[2])), 1);
+    assert_eq!(links_after(9_000, Links(LinkFault::Unsteady, &[2])), 1);
+    assert_eq!(links_after(100, Well), 0);
 }
 
 #[test]

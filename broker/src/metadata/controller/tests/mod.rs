@@ -15,7 +15,8 @@ use super::drain_planner::{DrainBlocker, drain_blocker, next_drain_moves};
 use super::*;
 use crate::metadata::clocks::ClockReport;
 use crate::metadata::heartbeat::{
-    DiskState, FullDisks, Heartbeat, HeartbeatFuture, HeartbeatLink, HeartbeatReply, HeartbeatSink,
+    BrokenLinks, DiskState, FullDisks, Heartbeat, HeartbeatFuture, HeartbeatLink, HeartbeatReply,
+    HeartbeatSink,
 };
 use crate::metadata::testing::{Cluster, InMemoryMetadata, ids, node};
 use crate::metadata::{Command, Image, MetadataPlane, Node, Outcome, Proposal, ProposeError};
@@ -241,6 +242,7 @@ fn a_fenced_node_that_is_heard_comes_back_once_it_knows_that_it_was_fenced() {
             reads_disk_state: true,
             clocks: ClockReport::default(),
             full_disks: FullDisks::new(),
+            broken_links: BrokenLinks::new(),
         }
     );
     harness.run_until_idle();
@@ -287,6 +289,7 @@ fn a_heartbeat_of_another_registration_is_superseded_unless_it_is_newer_than_the
         reads_disk_state: true,
         clocks: ClockReport::default(),
         full_disks: FullDisks::new(),
+        broken_links: BrokenLinks::new(),
     };
     let cases = [
         (with(current.get()), alive.clone()),

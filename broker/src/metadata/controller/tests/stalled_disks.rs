@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::metadata::heartbeat::DiskState::{Recovering, Slow, Stalled, Working};
-use crate::metadata::heartbeat::{LinkFaults, SyncReport};
+use crate::metadata::heartbeat::{LinkReport, SyncReport};
 
 #[derive(Default)]
 pub(super) struct TestDisk {
@@ -23,7 +23,7 @@ impl LocalHealth for TestDisk {
         None
     }
 
-    fn link_faults(&self) -> Option<LinkFaults> {
+    fn links(&self) -> Option<LinkReport> {
         None
     }
 
@@ -168,6 +168,7 @@ impl HeartbeatLink for EarlierController {
                     .any(|it| it[1].0 - it[0].0 > max_silence),
                 degraded: false,
                 full_disks: FullDisks::new(),
+                broken_links: BrokenLinks::new(),
                 reads_disk_state: false,
                 clocks: ClockReport::default(),
             }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use chronik_base::ids::NodeId;
 use chronik_base::io::disk::sim::SimDisk;
+use chronik_base::io::net::TimeoutScale;
 use raft::eraftpb::{Message, MessageType};
 use uuid::Uuid;
 
@@ -80,6 +81,7 @@ impl Group {
             Arc::new(disk.clone()),
             dir(),
             SMALL,
+            TimeoutScale::default(),
         );
         self.cores.insert(node, core.expect("formed or joined"));
         self.process(node);

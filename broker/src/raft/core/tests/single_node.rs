@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use chronik_base::ids::{NodeId, PartitionIndex, TopicPartition};
 use chronik_base::io::disk::sim::{Operation, SimDisk};
+use chronik_base::io::net::TimeoutScale;
 use raft::Storage as _;
 
 use super::{NOW, SMALL, dir};
@@ -39,6 +40,7 @@ pub(super) fn open(
         Arc::new(disk.clone()),
         dir(),
         limits,
+        TimeoutScale::default(),
     )
 }
 

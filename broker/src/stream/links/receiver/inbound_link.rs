@@ -17,7 +17,7 @@ use super::pending_acks::PendingAcks;
 use crate::stream::links::error::LinkError;
 use crate::stream::links::frame::{Frame, PartitionSession};
 use crate::stream::links::frame_io::{FrameReader, FrameWriter};
-use crate::stream::links::liveness::{LINK_TIMEOUT, LinkTimer, Liveness};
+use crate::stream::links::liveness::{LinkTimer, Liveness};
 use crate::stream::links::metrics::LinkCounters;
 use crate::stream::replication::{
     AckSink, FollowerReplicas, RejectReason, ReplicatedBatch, ResumePoint, SessionId,
@@ -58,8 +58,8 @@ impl InboundLink {
         reader: FrameReader,
         writer: FrameWriter,
         counters: LinkCounters,
+        liveness: Liveness,
     ) -> Self {
-        let liveness = Liveness::new(Instant::now());
         Self {
             leader,
             followers,
@@ -134,7 +134,7 @@ impl InboundLink {
         self.liveness.keep_alive(&mut self.writer, now);
         if self.liveness.is_timed_out(now) {
             if self.can_read() {
-                return Err(LinkError::TimedOut(LINK_TIMEOUT));
+                return Err(LinkError::TimedOut(self.liveness.timeout));
             }
             // Nothing was received because nothing was read.
             self.liveness.record_received(now);

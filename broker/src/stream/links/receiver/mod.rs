@@ -21,14 +21,15 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::codec::FrameError;
 use super::error::LinkError;
 use super::frame::{Frame, Hello, Lane, MAX_LIVE_LANES};
 use super::frame_io::{FrameReader, FrameWriter, framed};
-use super::handshake::{BrokerRegistry, HANDSHAKE_TIMEOUT, LocalBroker, PeerVerifier};
+use super::handshake::{BrokerRegistry, LocalBroker, PeerVerifier};
+use super::liveness::Liveness;
 use super::metrics::LinkMetrics;
 use crate::metadata::Image;
 use crate::stream::replication::FollowerReplicas;
@@ -131,17 +132,20 @@ async fn serve_connection(context: Arc<ReceiverContext>, connection: Connection)
     let (mut reader, mut writer) = framed(connection.stream);
     let certificate = connection.identity.as_ref();
     let handshake = accept_hello(&context, certificate, &mut reader, &mut writer);
-    let result = timeout(HANDSHAKE_TIMEOUT, handshake).await;
-    let hello = match result.unwrap_or(Err(LinkError::TimedOut(HANDSHAKE_TIMEOUT))) {
+    let time_limit = context.local_broker.handshake_timeout();
+    let result = timeout(time_limit, handshake).await;
+    let hello = match result.unwrap_or(Err(LinkError::TimedOut(time_limit))) {
         Ok(hello) => hello,
         Err(error) => return tracing::debug!(%peer, "handshake with a leader failed: {error}"),
     };
     let (leader, lane) = (hello.from.node, hello.lane);
     tracing::info!(%leader, %lane, %peer, "leader connected");
     let counters = context.metrics.link_from_leader(leader, lane);
+    context.metrics.count_packets(leader, connection.packets);
     let replaced = context.newest_links.register(leader, lane);
     let followers = Arc::clone(&context.followers);
-    let link = InboundLink::new(leader, followers, reader, writer, counters);
+    let liveness = Liveness::new(Instant::now(), context.local_broker.link_timeout());
+    let link = InboundLink::new(leader, followers, reader, writer, counters, liveness);
     let error = tokio::select! {
         biased;
         () = replaced.cancelled() => LinkError::Replaced,

@@ -9,7 +9,7 @@ use super::SenderContext;
 use crate::stream::links::error::LinkError;
 use crate::stream::links::frame::{BrokerIdentity, Frame, Hello, Lane};
 use crate::stream::links::frame_io::{FrameReader, FrameWriter, framed};
-use crate::stream::links::handshake::{BrokerRegistry, HANDSHAKE_TIMEOUT, PeerVerifier};
+use crate::stream::links::handshake::{BrokerRegistry, PeerVerifier};
 
 /// A connection after the handshake.
 pub(super) struct FollowerConnection {
@@ -41,10 +41,11 @@ impl SenderContext {
         lane: Lane,
     ) -> Result<FollowerConnection, Unreachable> {
         let mut errors = Vec::with_capacity(addresses.len());
+        let time_limit = self.local_broker.handshake_timeout();
         for address in addresses {
             let connecting = self.connect_to(address, follower, lane);
-            let result = timeout(HANDSHAKE_TIMEOUT, connecting).await;
-            match result.unwrap_or(Err(LinkError::TimedOut(HANDSHAKE_TIMEOUT))) {
+            let result = timeout(time_limit, connecting).await;
+            match result.unwrap_or(Err(LinkError::TimedOut(time_limit))) {
                 Ok(connection) => return Ok(connection),
                 Err(error) => errors.push((address.clone(), error)),
             }
@@ -79,6 +80,7 @@ impl SenderContext {
         };
         verifier.verify_follower(follower, &identity)?;
         reader.allow_large_frames();
+        self.metrics.count_packets(follower, connection.packets);
         Ok(FollowerConnection {
             follower: identity,
             reader,

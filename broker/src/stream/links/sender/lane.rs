@@ -15,7 +15,6 @@ use super::routes::LaneRoutes;
 use crate::stream::links::backoff::Retries;
 use crate::stream::links::error::LinkError;
 use crate::stream::links::frame::Lane;
-use crate::stream::links::liveness::LINK_TIMEOUT;
 use crate::stream::replication::LedPartition;
 
 #[derive(Debug, Clone)]
@@ -95,7 +94,7 @@ impl LaneTask {
                     self.inform_partitions();
                     // After the first short link this reconnects at once, to find out whether the
                     // follower's process is gone.
-                    if since.elapsed() >= LINK_TIMEOUT {
+                    if since.elapsed() >= self.context.local_broker.link_timeout() {
                         short_links = Retries::default();
                     } else if short_links.is_fresh() {
                         short_links.next_delay();

@@ -20,7 +20,7 @@ use super::throttle::FollowerThrottle;
 use crate::stream::links::error::LinkError;
 use crate::stream::links::frame::{Frame, Lane};
 use crate::stream::links::frame_io::{FrameReader, FrameWriter};
-use crate::stream::links::liveness::{LINK_TIMEOUT, LinkTimer, Liveness};
+use crate::stream::links::liveness::{LinkTimer, Liveness};
 use crate::stream::links::metrics::LinkCounters;
 use crate::stream::replication::{LedPartition, LogChunk, NotLeading};
 
@@ -77,11 +77,11 @@ impl OutboundLink {
         let throttle = FollowerThrottle::new(context.local_broker.node, follower.node, now);
         Self {
             counters: context.metrics.link_to_follower(follower.node, lane),
+            liveness: Liveness::new(now, context.local_broker.link_timeout()),
             context,
             lane,
             reader,
             writer,
-            liveness: Liveness::new(now),
             timer: LinkTimer::new(now),
             progress_delay: ProgressDelay::new(has_rack),
             live_queue,
@@ -155,7 +155,7 @@ impl OutboundLink {
             self.producer_read = read.map(|read| self.start_producer_read(read));
         }
         if self.liveness.is_timed_out(now) {
-            return Err(LinkError::TimedOut(LINK_TIMEOUT));
+            return Err(LinkError::TimedOut(self.liveness.timeout));
         }
         self.liveness.keep_alive(&mut self.writer, now);
         self.update_metrics();

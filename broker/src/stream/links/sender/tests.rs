@@ -1,6 +1,7 @@
 //! Tests of single parts of the leader's end.
 
 use chronik_base::ids::Offset;
+use chronik_base::io::net::TimeoutScale;
 use tokio::io::AsyncWriteExt;
 
 use super::connect::FollowerConnection;
@@ -23,6 +24,7 @@ fn context(leaders: Arc<FakeLeaders>) -> Arc<SenderContext> {
             node: local.node,
             directory: local.directory,
             epoch: local.epoch,
+            timeout_scale: TimeoutScale::default(),
         },
         network: Arc::new(MemoryNetwork::default()),
         leaders,

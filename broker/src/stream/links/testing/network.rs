@@ -44,6 +44,7 @@ fn memory_connection(stream: DuplexStream, peer: SocketAddr) -> Connection {
         stream: Box::new(stream),
         peer,
         identity: None,
+        packets: None,
     }
 }
 

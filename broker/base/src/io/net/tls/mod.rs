@@ -123,7 +123,12 @@ impl Network for TlsNetwork {
 
     fn dial<'a>(&'a self, address: &'a str) -> NetworkFuture<'a, Connection> {
         Box::pin(async move {
-            let Connection { stream, peer, .. } = self.inner.dial(address).await?;
+            let Connection {
+                stream,
+                peer,
+                packets,
+                ..
+            } = self.inner.dial(address).await?;
             let connector = TlsConnector::from(Arc::clone(&self.credentials.load().client));
             let unused_name = ServerName::IpAddress(peer.ip().into());
             let stream = connector.connect(unused_name, stream).await?;
@@ -132,6 +137,7 @@ impl Network for TlsNetwork {
                 stream: Box::new(stream),
                 peer,
                 identity: Some(identity),
+                packets,
             })
         })
     }
@@ -190,7 +196,12 @@ async fn handshake(
     acceptor: TlsAcceptor,
     connection: Connection,
 ) -> Result<Connection, (SocketAddr, io::Error)> {
-    let Connection { stream, peer, .. } = connection;
+    let Connection {
+        stream,
+        peer,
+        packets,
+        ..
+    } = connection;
     let handshake = async {
         let stream = acceptor.accept(stream).await?;
         let identity = peer_identity(stream.get_ref().1)?;
@@ -198,6 +209,7 @@ async fn handshake(
             stream: Box::new(stream),
             peer,
             identity: Some(identity),
+            packets,
         })
     };
     let proven = timeout(HANDSHAKE_TIMEOUT, handshake).await;

@@ -61,6 +61,8 @@ pub(super) struct SessionManager {
     unsent_offsets: PartitionMap<LeaderOffsets>,
     /// Records sent and not acknowledged.
     in_flight: u64,
+    /// The batch whose acknowledgement is timed: its partition, its end, and when it was sent.
+    timed_batch: Option<(TopicPartition, Offset, Instant)>,
     counts: SessionCounts,
 }
 
@@ -85,6 +87,7 @@ impl SessionManager {
             producer_reads: BTreeSet::new(),
             unsent_offsets: PartitionMap::default(),
             in_flight: 0,
+            timed_batch: None,
             counts: SessionCounts::default(),
         }
     }
@@ -120,6 +123,7 @@ impl SessionManager {
         let session = self.sessions.swap_remove(&partition)?;
         self.unsent_offsets.swap_remove(&partition);
         self.in_flight -= session.in_flight();
+        self.timed_batch.take_if(|it| it.0 == partition);
         match &session.phase {
             SessionPhase::BackingOff { until } => {
                 self.backing_off.remove(&(*until, partition));
@@ -158,7 +162,7 @@ impl SessionManager {
             Frame::Ready(session) => self.handle_ready(session, now),
             Frame::Ack(acks) => {
                 for ack in acks {
-                    self.handle_ack(ack, output)?;
+                    self.handle_ack(ack, now, output)?;
                 }
             }
             Frame::RejectSession(session, reason) => self.handle_reject(session, &reason, now),
@@ -240,6 +244,7 @@ impl SessionManager {
     fn handle_ack(
         &mut self,
         ack: PartitionAck,
+        now: Instant,
         output: &mut SessionOutput,
     ) -> Result<(), LinkError> {
         let flushed_end = ack.offsets.flushed_end;
@@ -257,6 +262,13 @@ impl SessionManager {
             current.acked_end = flushed_end;
             current.backoff = Retries::default();
             self.in_flight -= newly_acked;
+            let partition = ack.session.partition;
+            if let Some((.., sent_at)) = self
+                .timed_batch
+                .take_if(|it| it.0 == partition && it.1 <= flushed_end)
+            {
+                self.counts.ack_latency = Some(now - sent_at);
+            }
         }
         self.leaders.on_follower_ack(
             current.led,

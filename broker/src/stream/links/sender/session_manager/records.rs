@@ -72,6 +72,8 @@ impl SessionManager {
                 return;
             }
             Some(SessionPhase::Streaming { position }) if batch.previous == *position => {
+                self.timed_batch
+                    .get_or_insert((led.partition, batch.end, now));
                 self.send(led.partition, batch, output);
             }
             Some(SessionPhase::Streaming { position }) if batch.end > *position => {
