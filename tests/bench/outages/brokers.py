@@ -3,7 +3,7 @@
 import contextlib
 import json
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from http.client import HTTPConnection
@@ -19,7 +19,9 @@ from .network import NODES, host_name
 BASE_PORT = 9092
 BOOTSTRAP = ",".join(f"{host_name(node)}:{BASE_PORT + node - 1}" for node in NODES)
 # The ports of `side`, as offsets from a node's client port.
-HTTP_OFFSET, WAL_OFFSET = 50, 70
+HTTP_OFFSET, GRPC_OFFSET, WAL_OFFSET = 50, 60, 70
+# A topic with a size limit needs this setting, or a flood fills the disk.
+FREQUENT_RETENTION = "log.retention.check.interval.ms=2000"
 VOLUME = HERE / "../disk/volume"
 COORDINATOR_ERRORS = (
     KafkaError.NOT_COORDINATOR,
@@ -72,9 +74,17 @@ class Brokers:
     def controller(self) -> int | None:
         return next((node for node in NODES if self.side.is_controller(self.data_directory(node), node)), None)
 
-    def create_topic(self, name: str, replicas: list[list[int]]) -> None:
-        self.admin.create_topics([NewTopic(name, len(replicas), replica_assignment=replicas)])[name].result()
-        self.wait_until_in_sync(name)
+    def create_topic(self, name: str, replicas: list[list[int]], megabytes_per_partition: int = 0) -> None:
+        size = megabytes_per_partition << 20
+        config = {"retention.bytes": str(size), "segment.bytes": str(size // 4)} if size else {}
+        topic = NewTopic(name, len(replicas), replica_assignment=replicas, config=config)
+        self.admin.create_topics([topic])[name].result()
+        self.wait_until_in_sync(name, len(replicas[0]))
+
+    def log_lines(self, *texts: str) -> list[str]:
+        """Those of all nodes with any of the texts."""
+        logs = ((self.folder / f"{node}/log").read_text() for node in NODES)
+        return sorted(line for log in logs for line in log.splitlines() if any(it in line for it in texts))
 
     def partitions(self, topic: str) -> list[tuple[int, list[int]]]:
         """The leader and the ISR of each partition. Empty if the node that was asked does not answer in time."""
@@ -89,8 +99,8 @@ class Brokers:
     def isr_sizes(self, topic: str) -> set[int]:
         return {len(isr) for _, isr in self.partitions(topic)}
 
-    def wait_until_in_sync(self, topic: str) -> None:
-        wait_until(f"all replicas of {topic}", lambda: self.isr_sizes(topic) == {len(NODES)})
+    def wait_until_in_sync(self, topic: str, replicas: int = len(NODES)) -> None:
+        wait_until(f"all replicas of {topic}", lambda: self.isr_sizes(topic) == {replicas})
 
     def coordinator(self, group: str) -> int | None:
         """`None` while the coordinator starts."""
@@ -133,10 +143,11 @@ class Brokers:
 
 
 @contextlib.contextmanager
-def running(side: Side, folder: Path, has_volumes: bool) -> Iterator[Brokers]:
+def running(side: Side, folder: Path, has_volumes: bool = False, settings: Sequence[str] = ()) -> Iterator[Brokers]:
     brokers = Brokers(side, folder)
     with contextlib.ExitStack() as stack:
         flags = ["--nodes", "3", "--base-port", str(BASE_PORT), "--hosts", ",".join(map(host_name, NODES))]
+        flags += [word for it in settings for word in ("--set", it)]
         for node in NODES:
             if has_volumes:
                 stack.callback(run, VOLUME, "down", brokers.volume(node))

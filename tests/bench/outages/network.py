@@ -1,9 +1,12 @@
 """Three hosts on a bridge that can drop their packets silently, in namespaces that end with their processes."""
 
+import contextlib
 import ctypes
 import os
+import shutil
 import subprocess
-from collections.abc import Iterable
+import tempfile
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 NODES = (1, 2, 3)
@@ -21,7 +24,20 @@ def host_name(node: int) -> str:
     return f"node{node}.chronik.test"
 
 
-def enter_new_network(folder: Path) -> None:
+@contextlib.contextmanager
+def new_network(mtu: int = 1500, keeps_folder: bool = False) -> Iterator[Path]:
+    """Enters a new network, for good. Yields a folder for the nodes, which stays after a failure."""
+    folder = Path(tempfile.mkdtemp(prefix="chronik-outage-"))
+    try:
+        enter_new_network(folder, mtu)
+        yield folder
+    except Exception as error:
+        raise RuntimeError(f"{error!r}; the logs are in {folder}") from error
+    if not keeps_folder:
+        shutil.rmtree(folder)
+
+
+def enter_new_network(folder: Path, mtu: int) -> None:
     """Moves the calling thread, and all that it starts later, to the clients' end of a new network.
 
     That network has no route to any other, and its mounts are private, so nothing here changes the machine's own.
@@ -43,7 +59,7 @@ def enter_new_network(folder: Path) -> None:
         name = host_name(node)
         commands += [
             f"ip netns add {name}",
-            f"ip link add port{node} master switch up type veth peer name eth0 netns {name}",
+            f"ip link add port{node} mtu {mtu} master switch up type veth peer name eth0 mtu {mtu} netns {name}",
             f"ip -n {name} address add {address(node)}/24 dev eth0",
             f"ip -n {name} link set lo up",
             # Without segmentation offload, so that the bridge sees packets as a switch would.

@@ -1,11 +1,8 @@
 """One fault on one node of a new cluster, from its start to the check that no record is lost."""
 
 import contextlib
-import shutil
-import tempfile
 import time
 from dataclasses import dataclass
-from pathlib import Path
 
 from harness import run, wait_until
 
@@ -15,7 +12,7 @@ from .clients import PARTITIONS, PROGRAMS, Application, recommended_settings
 from .faults import FAULTS, TOPIC, Fault, Scene
 from .goals import Observation, Verdict
 from .name_server import NameServer
-from .network import drop, enter_new_network
+from .network import drop, new_network
 from .roles import Placement, Role, place
 from .timeline import Period, Timeline
 
@@ -45,18 +42,12 @@ class Outcome:
 def run_case(case: Case, keeps_logs: bool) -> Outcome:
     """Needs a process of its own, because that stays in the network of the case."""
     fault = next(it for it in FAULTS if it.name == case.fault_name)
-    folder = Path(tempfile.mkdtemp(prefix="chronik-outage-"))
-    try:
-        enter_new_network(folder)
+    with new_network(keeps_folder=keeps_logs) as folder:
         name_server = NameServer()
         with running(case.side, folder, fault.has_volumes) as brokers:
             outcome = observe(fault, case.role, brokers, name_server)
-    except Exception as error:
-        raise RuntimeError(f"{error!r}; the logs are in {folder}") from error
     if keeps_logs:
         outcome.findings.append(Verdict(f"logs in {folder}", True))
-    else:
-        shutil.rmtree(folder)
     return outcome
 
 
