@@ -443,7 +443,12 @@ async fn start_voter(cluster: &BootstrapPeers, at: usize, folder: &Path) -> Arc<
     let serving = PeersService::new(local.clone(), true, CancellationToken::new());
     let listener = network.listen(&local.address).await.expect("a free port");
     let routes = Routes::new(PeersService::server(serving.clone()));
-    tokio::spawn(grpc::serve(listener, routes, CancellationToken::new()));
+    tokio::spawn(grpc::serve(
+        listener,
+        routes,
+        TimeoutScale::default(),
+        CancellationToken::new(),
+    ));
     match bootstrap::decide(&local, cluster, &network, &rng)
         .await
         .expect("the node joins the cluster")

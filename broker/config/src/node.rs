@@ -486,7 +486,7 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
     NodeSetting {
         name: "chronik.timeout.scale",
         default: "1",
-        documentation: "Multiplies the timeouts for fencing, elections and links, from 1 to 10, for \
+        documentation: "Multiplies the timeouts for fencing, elections and links, from 1 to 5, for \
                         [long round trips](../operate/networks.md#long-round-trips). It takes the place of \
                         `broker.session.timeout.ms`.",
         synonyms: &[],

@@ -64,18 +64,22 @@ impl Peers {
             return Err(Status::unavailable("the node is not registered"));
         };
         let connection = self.connection(node, registration.epoch);
+        let scale = self.metadata.timeout_scale();
         let dial = || async {
             let expected = Expected {
                 cluster: image.cluster_id().to_owned(),
                 node: Some(node.get()),
             };
-            let dialled = grpc::dial(&*self.network, &member.address, &expected).await;
+            let dialled = grpc::dial(&*self.network, &member.address, &expected, scale).await;
             dialled.map(|connection| connection.channel)
         };
-        let channel = timeout(CONNECT_TIMEOUT, connection.channel.get_or_try_init(dial))
-            .await
-            .map_err(|_elapsed| Status::unavailable("connecting timed out"))?
-            .map_err(|error| Status::unavailable(error.to_string()))?;
+        let channel = timeout(
+            scale.of(CONNECT_TIMEOUT),
+            connection.channel.get_or_try_init(dial),
+        )
+        .await
+        .map_err(|_elapsed| Status::unavailable("connecting timed out"))?
+        .map_err(|error| Status::unavailable(error.to_string()))?;
         let response = tokio::select! {
             biased;
             response = timeout(CALL_TIMEOUT, call(channel.clone())) => {

@@ -292,7 +292,7 @@ impl<'a> Trial<'a> {
         wait_until_resolved(Duration::from_secs(15), problem).await
     }
 
-    /// No node is blamed, and the distant one gets back into the ISRs after a restart.
+    /// No node is blamed, and each gets back into the ISRs after a restart, the controller too.
     async fn be_distant(&self) -> Result<(), String> {
         let (cluster, distant) = (self.cluster, self.suspects[0].get());
         let round_trip = cluster.env.scenario.health.round_trip;
@@ -315,10 +315,11 @@ impl<'a> Trial<'a> {
                 return Err(format!("node {} is fenced or degraded", node.id));
             }
         }
-        let machine = &cluster.machines[distant as usize];
-        machine.kill(false);
-        machine.restart_in(100);
-        wait_until_resolved(Duration::from_mins(1), || cluster.convergence_problem()).await?;
+        for machine in &cluster.machines {
+            machine.kill(false);
+            machine.restart_in(100);
+            wait_until_resolved(Duration::from_mins(1), || cluster.convergence_problem()).await?;
+        }
         cluster.env.net.heal();
         Ok(())
     }

@@ -33,6 +33,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use chronik_base::ids::NodeId;
+use chronik_base::io::net::TimeoutScale;
 
 pub mod audit;
 mod backup_check;
@@ -151,6 +152,11 @@ pub trait MetadataPlane: Send + Sync {
     /// The nodes whose disks are full, as of this node's last heartbeat.
     fn full_disks(&self) -> Arc<FullDisks> {
         Arc::default()
+    }
+
+    /// For calls to other nodes.
+    fn timeout_scale(&self) -> TimeoutScale {
+        TimeoutScale::default()
     }
 
     /// As the controller last told this node.

@@ -213,7 +213,13 @@ impl DiscoveryClient<'_> {
     /// Accepts any node of this cluster at the address.
     async fn dial(&self, address: &str) -> io::Result<grpc::GrpcConnection> {
         let expected = self.local.expected_certificate(None);
-        grpc::dial(self.network.as_ref(), address, &expected).await
+        grpc::dial(
+            self.network.as_ref(),
+            address,
+            &expected,
+            self.local.timeout_scale,
+        )
+        .await
     }
 
     /// Asks the leader at `address` to let this node join, as a voter if `vote`.

@@ -24,7 +24,8 @@ impl ProbeDialler {
 
     async fn probe(&self, node: &Node, address: &str) -> ProbeResult {
         let expected = self.local.expected_certificate(Some(node.id));
-        let channel = match grpc::dial(self.network.as_ref(), address, &expected).await {
+        let scale = self.local.timeout_scale;
+        let channel = match grpc::dial(self.network.as_ref(), address, &expected, scale).await {
             Ok(dialled) => dialled.channel,
             Err(why) if why.kind() == io::ErrorKind::ConnectionRefused => {
                 return ProbeResult::Refused;

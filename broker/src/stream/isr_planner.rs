@@ -270,7 +270,9 @@ impl IsrPlanner {
             return None;
         }
         let max_lag = MAX_AWAITED_LAG.min(inputs.lag_max);
-        let oldest = (self.samples.iter()).find(|it| now.saturating_sub(it.at) <= max_lag)?;
+        let oldest = (self.samples.iter()).find(|it| now.saturating_sub(it.at) <= max_lag);
+        // With a very long `lag_max`, even the newest sample may be older.
+        let oldest = oldest.or(self.samples.back())?;
         self.degraded.iter().copied().find(|&node| {
             isr.flushed_end(node) >= Some(oldest.flushed_end)
                 && self.follower(node).is_some_and(Follower::can_take_records)

@@ -209,7 +209,8 @@ async fn no_write_waits_for_a_slow_disk_although_its_node_leads_and_is_the_contr
     let (cluster, load) = start_cluster(&volumes, &[]).await;
     let sick = cluster.raft_leader(&ALL_NODES);
     move_leaders_to(&cluster, sick);
-    let slow = volumes[sick].slow_down(Duration::from_secs(1));
+    // No single operation takes long enough to prove anything, and the time is spent in direct writes, not in syncs.
+    let slow = volumes[sick].slow_down(Duration::from_millis(300));
     wait_until_degraded(&cluster, sick, "its syncs take");
     cluster.raft_leader(&[(sick + 1) % 3, (sick + 2) % 3]);
     load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;

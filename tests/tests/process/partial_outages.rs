@@ -119,9 +119,9 @@ async fn a_controller_that_loses_packets_is_degraded_and_hands_over() {
     let load = WriteLoad::start(&cluster).await;
     load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
     let sick = block_in_place(|| cluster.raft_leader(&[0, 1, 2]));
-    network.drop_packets(sick, Some(LOSS));
-    // The same loss can also break its links, or get it fenced twice, before it is measured.
-    wait_until_degraded(&cluster, sick, "");
+    // With more, its links could break before the loss is measured.
+    network.drop_packets(sick, Some("numgen random mod 100 < 12"));
+    wait_until_degraded(&cluster, sick, "its links lose");
     let others = [(sick + 1) % 3, (sick + 2) % 3];
     block_in_place(|| {
         wait_until("another controller", || {
@@ -171,8 +171,8 @@ async fn a_cluster_of_mixed_versions_loses_no_record_in_partial_outages(
         let status = block_in_place(|| wait_for("the status", || cluster.status_from(2)));
         // The old node could not apply such a command.
         assert_eq!(
-            status["nodes"][sick]["degradation"],
-            serde_json::Value::Null
+            status["nodes"][sick].get("degradation"),
+            Some(&serde_json::Value::Null)
         );
         network.drop_packets(sick, None);
         wait_until_recovered(&cluster);

@@ -20,7 +20,7 @@ use tonic::service::Routes;
 use tonic::transport::server::Connected;
 use tonic::transport::{Channel, Endpoint, Server};
 
-use super::net::{Connection, Expected, Listener, Network, PeerIdentity, Stream};
+use super::net::{Connection, Expected, Listener, Network, PeerIdentity, Stream, TimeoutScale};
 
 /// Interval between keepalive pings on an idle connection.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
@@ -52,6 +52,7 @@ pub async fn dial(
     network: &dyn Network,
     address: &str,
     expected: &Expected,
+    scale: TimeoutScale,
 ) -> io::Result<GrpcConnection> {
     let Connection {
         stream, identity, ..
@@ -70,7 +71,7 @@ pub async fn dial(
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
-        .keep_alive_timeout(KEEPALIVE_TIMEOUT)
+        .keep_alive_timeout(scale.of(KEEPALIVE_TIMEOUT))
         .keep_alive_while_idle(true)
         .executor(SerialExecutor::default())
         .connect_with_connector(take_stream)
@@ -114,6 +115,7 @@ pub fn innermost(status: &Status) -> Option<String> {
 pub async fn serve(
     listener: Box<dyn Listener>,
     routes: Routes,
+    scale: TimeoutScale,
     stop: CancellationToken,
 ) -> Result<(), tonic::transport::Error> {
     Server::builder()
@@ -121,7 +123,7 @@ pub async fn serve(
         .initial_connection_window_size(CONNECTION_WINDOW)
         .max_concurrent_streams(MAX_STREAMS)
         .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
-        .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
+        .http2_keepalive_timeout(Some(scale.of(KEEPALIVE_TIMEOUT)))
         .add_routes(routes)
         .serve_with_incoming_shutdown(incoming(listener), stop.cancelled_owned())
         .await
@@ -249,7 +251,9 @@ mod tests {
             node: None,
         };
         for attempt in 0..connections {
-            let Ok(connection) = dial(&RealNetwork, &address, &expected).await else {
+            let Ok(connection) =
+                dial(&RealNetwork, &address, &expected, TimeoutScale::default()).await
+            else {
                 continue;
             };
             // A client keeps its channel while it waits. Dropping that would end the request too.

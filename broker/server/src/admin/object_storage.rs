@@ -34,10 +34,13 @@ impl AdminService {
             let address = address_of(&*self.options.metadata, node.id).ok()?;
             let report = self.options.nodes.uploads(node.id, &address);
             // The cluster's description says elsewhere that a node is down or has an older release.
-            tokio::time::timeout(REPORT_TIMEOUT, report)
-                .await
-                .ok()?
-                .ok()
+            tokio::time::timeout(
+                self.options.metadata.timeout_scale().of(REPORT_TIMEOUT),
+                report,
+            )
+            .await
+            .ok()?
+            .ok()
         });
         let reports = join_all(reports.collect::<Vec<_>>()).await;
         let reports = reports.into_iter().flatten().collect();

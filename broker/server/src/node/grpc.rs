@@ -108,7 +108,7 @@ impl GrpcServer {
         has_console: bool,
         tasks: &mut TaskGroup,
     ) -> Self {
-        let stop_requests = CancellationToken::new();
+        let (stop_requests, scale) = (CancellationToken::new(), local_node.timeout_scale);
         let peers = PeersService::new(local_node, was_empty, stop_requests.clone());
         let admin = DeferredService::new(stop_requests.clone());
         let transactions = DeferredService::new(stop_requests.clone());
@@ -153,7 +153,7 @@ impl GrpcServer {
             };
             tokio::select! {
                 biased;
-                result = grpc::serve(listener, routes, stop.clone()) => Ok(result?),
+                result = grpc::serve(listener, routes, scale, stop.clone()) => Ok(result?),
                 () = close_timeout => Ok(()),
             }
         });

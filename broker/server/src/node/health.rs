@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_base::io::backoff::Backoff;
 use chronik_core::log::LogDirs;
 use chronik_core::metadata::controller::{Isolation, LocalHealth};
 use chronik_core::metadata::heartbeat::{LinkReport, SyncReport};
@@ -17,7 +18,11 @@ use super::{DiskWatchdog, Withdrawal, lifecycle};
 
 /// How often a node checks whether it is a degraded controller. One that loses packets would soon fence healthy nodes.
 const HAND_OVER_INTERVAL: Duration = Duration::from_millis(100);
-const HAND_OVER_PAUSE: Duration = Duration::from_millis(500);
+/// Raft takes no proposals during an attempt, so those that fail become rare.
+const HAND_OVER_BACKOFF: Backoff = Backoff {
+    min: Duration::from_millis(250),
+    max: Duration::from_secs(8),
+};
 
 pub(super) struct NodeHealth {
     pub(super) logs: Arc<LogDirs>,
@@ -93,6 +98,7 @@ impl NodeHealth {
 
 /// A degraded controller would slow down each change of the metadata, and blame the others for its network.
 async fn hand_over_while_degraded(raft: &RaftNode) {
+    let mut attempts = 0;
     loop {
         tokio::time::sleep(HAND_OVER_INTERVAL).await;
         let image = raft.image();
@@ -102,8 +108,10 @@ async fn hand_over_while_degraded(raft: &RaftNode) {
         };
         if image.is_degraded(raft.node()) && has_healthy_successor() {
             lifecycle::transfer_raft_leadership(raft).await;
-            // Raft takes no proposals during an attempt.
-            tokio::time::sleep(raft.timeout_scale().of(HAND_OVER_PAUSE)).await;
+            attempts = u32::saturating_add(attempts, 1);
+            tokio::time::sleep(HAND_OVER_BACKOFF.after(attempts)).await;
+        } else if raft.leadership().borrow().is_none() {
+            attempts = 0;
         }
     }
 }

@@ -115,18 +115,12 @@ pub(super) async fn register(
         lost: logs.lost_replicas().to_vec(),
     });
     let acked_may_be_lost = dir.acked_may_be_lost() || storage.acked_may_be_lost();
-    let epoch = register_with_directories(
-        raft,
-        node,
-        acked_may_be_lost,
-        directories,
-        raft.timeout_scale(),
-    )
-    .await
-    .map_err(|error| match error {
-        RegisterError::Refused { .. } => refused(error),
-        RegisterError::Failed { .. } => failed(error),
-    })?;
+    let epoch = register_with_directories(raft, node, acked_may_be_lost, directories)
+        .await
+        .map_err(|error| match error {
+            RegisterError::Refused { .. } => refused(error),
+            RegisterError::Failed { .. } => failed(error),
+        })?;
     // The cluster knows now that a power loss may have taken acknowledged records. From now on this
     // node flushes before it acknowledges.
     if settings.config().durability == Durability::Fsync {

@@ -13,7 +13,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_base::io::net::{Connection, Listener, Network, NetworkFuture, PacketCounts};
+use chronik_base::io::net::{Connection, Listener, Network, NetworkFuture};
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -70,8 +70,6 @@ struct SimConnection {
     closed: [bool; 2],
     /// The bytes that each side has written.
     written: [ByteQueue; 2],
-    /// Of each side. Each write is one packet, and counts as delivered here while it is on its way.
-    packets: [PacketCounts; 2],
 }
 
 /// How one side of a connection ends.
@@ -126,20 +124,17 @@ impl NetworkState {
         Duration::from_micros(min_us + self.rng.random_range(0..=jitter_us) + late_us)
     }
 
-    /// Returns the delay of the next bytes that one side of a connection writes.
-    fn write_delay(&mut self, connection: u64, side: usize) -> Duration {
+    /// Returns the delay of the next bytes that one side of a connection writes, and how often they are lost.
+    fn write_delay(&mut self, connection: u64, side: usize) -> (Duration, u32) {
         let mut delay = self.delay();
         let Some(known) = self.connections.get(&connection) else {
-            return delay;
+            return (delay, 0);
         };
         if side == 1 && known.port == METADATA_PORT {
             delay += self.grpc_response_delay;
         }
         let (uplink_delay, losses) = self.cross_uplinks(known.processes.map(|it| it.machine));
-        if let Some(known) = self.connections.get_mut(&connection) {
-            known.packets[side].retransmitted += losses;
-        }
-        delay + uplink_delay
+        (delay + uplink_delay, losses)
     }
 
     /// The additional delay of a packet between two machines, and how often it is lost.
@@ -378,7 +373,6 @@ impl ProcessNetwork {
                 port,
                 closed: [false; 2],
                 written: [ByteQueue::default(), ByteQueue::default()],
-                packets: [PacketCounts::default(); 2],
             },
         );
         drop(net);

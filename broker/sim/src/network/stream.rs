@@ -21,8 +21,10 @@ const MAX_BYTES_IN_FLIGHT: usize = 64 << 10;
 /// The bytes on their way in one direction of a connection.
 #[derive(Default)]
 pub(super) struct ByteQueue {
-    /// Chunks of bytes, with the time of their arrival.
-    chunks: VecDeque<(Instant, Bytes)>,
+    /// Chunks of bytes, with the time of their arrival, and how often they are lost before that.
+    chunks: VecDeque<(Instant, Bytes, u32)>,
+    /// Each chunk is one packet.
+    packets: PacketCounts,
     /// The number of bytes in `chunks`.
     len: usize,
     /// When the end of the stream arrives, and whether it is an orderly one.
@@ -62,7 +64,7 @@ impl ByteQueue {
         let now = Instant::now();
         let mut is_any_read = false;
         while buf.remaining() > 0
-            && let Some((arrival, chunk)) = self.chunks.front_mut()
+            && let Some((arrival, chunk, losses)) = self.chunks.front_mut()
         {
             if *arrival > now {
                 if is_any_read {
@@ -76,6 +78,8 @@ impl ByteQueue {
             self.len -= count;
             is_any_read = true;
             if chunk.is_empty() {
+                self.packets.delivered += 1;
+                self.packets.retransmitted += *losses;
                 self.chunks.pop_front();
             }
         }
@@ -105,14 +109,7 @@ impl PacketCounter for SimPacketCounter {
             .connections
             .get(&self.connection)
             .filter(|it| !it.closed[self.side])?;
-        let (written, unread) = (
-            connection.packets[self.side],
-            connection.written[self.side].chunks.len(),
-        );
-        Some(PacketCounts {
-            delivered: written.delivered - unread as u32,
-            ..written
-        })
+        Some(connection.written[self.side].packets)
     }
 }
 
@@ -241,7 +238,7 @@ impl AsyncWrite for SimStream {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let mut net = self.net.0.lock();
-        let delay = net.write_delay(self.connection, self.side);
+        let (delay, losses) = net.write_delay(self.connection, self.side);
         let Some(connection) = net.connections.get_mut(&self.connection) else {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         };
@@ -263,10 +260,9 @@ impl AsyncWrite for SimStream {
         let arrival = arrival(delay, queue.last_arrival);
         queue.last_arrival = Some(arrival);
         queue.len += count;
-        connection.packets[side].delivered += 1;
         queue
             .chunks
-            .push_back((arrival, Bytes::copy_from_slice(&bytes[..count])));
+            .push_back((arrival, Bytes::copy_from_slice(&bytes[..count]), losses));
         queue.reader.take().into_iter().for_each(Waker::wake);
         Poll::Ready(Ok(count))
     }

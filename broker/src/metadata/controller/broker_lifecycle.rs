@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::ids::{BrokerEpoch, NodeId};
-use chronik_base::io::net::TimeoutScale;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -52,14 +51,7 @@ pub async fn register_node(
     node: Node,
     acked_may_be_lost: bool,
 ) -> Result<BrokerEpoch, RegisterError> {
-    register_with_directories(
-        plane,
-        node,
-        acked_may_be_lost,
-        None,
-        TimeoutScale::default(),
-    )
-    .await
+    register_with_directories(plane, node, acked_may_be_lost, None).await
 }
 
 /// Like [`register_node`]. A node that has, or had, several data directories also reports on them.
@@ -68,7 +60,6 @@ pub async fn register_with_directories(
     node: Node,
     acked_may_be_lost: bool,
     directories: Option<DirectoryReport>,
-    scale: TimeoutScale,
 ) -> Result<BrokerEpoch, RegisterError> {
     let id = node.id;
     let command = match directories {
@@ -91,7 +82,7 @@ pub async fn register_with_directories(
                 // refusal does not count.
                 let may_end = why == Refused::NodeIdInUse
                     && id_in_use_since.get_or_insert_with(Instant::now).elapsed()
-                        < scale.of(REGISTRATION_TIMEOUT);
+                        < plane.timeout_scale().of(REGISTRATION_TIMEOUT);
                 if !may_end {
                     return Err(RegisterError::Refused { node: id, why });
                 }

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use chronik_base::ids::NodeId;
 use chronik_base::io::clock::Clock;
 use chronik_base::io::disk::Disk;
-use chronik_base::io::net::{Network, TimeoutScale};
+use chronik_base::io::net::Network;
 use chronik_base::io::rng::Rng;
 use known_members::KnownMembers;
 use parking_lot::Mutex;
@@ -99,10 +99,6 @@ pub struct RaftNode {
 }
 
 impl RaftNode {
-    pub fn timeout_scale(&self) -> TimeoutScale {
-        self.local.timeout_scale
-    }
-
     /// Whether the directory holds the metadata of a group that was formed or joined.
     pub fn is_formed(options: &RaftOptions) -> Result<bool, RaftError> {
         RaftWalStorage::is_formed(options.disk.as_ref(), &options.dir)

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::ids::NodeId;
+use chronik_base::io::net::TimeoutScale;
 use chronik_base::io::rate_limited_log::RateLimitedLog;
 use tokio::sync::{OwnedSemaphorePermit, oneshot, watch};
 
@@ -80,6 +81,10 @@ impl MetadataPlane for RaftNode {
 
     fn broken_links(&self) -> Arc<BrokenLinks> {
         self.broken_links.load_full()
+    }
+
+    fn timeout_scale(&self) -> TimeoutScale {
+        self.local.timeout_scale
     }
 }
 

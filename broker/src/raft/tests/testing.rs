@@ -249,7 +249,7 @@ impl TestCluster {
             .await
             .expect("a free address");
         let routes = Routes::new(PeersService::server(service.clone()));
-        let serve = grpc::serve(listener, routes, stop.clone());
+        let serve = grpc::serve(listener, routes, TimeoutScale::default(), stop.clone());
         let server =
             tokio::spawn(async move { serve.await.expect("it serves until it is stopped") });
         let stop_on_error = stop.clone().drop_guard();

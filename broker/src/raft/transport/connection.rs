@@ -182,7 +182,8 @@ impl PeerConnection {
             .load_full()
             .filter(|_| use_discovered);
         let address = discovered.as_deref().unwrap_or(&self.address);
-        let dialled = grpc::dial(self.context.network.as_ref(), address, &expected).await?;
+        let scale = self.context.local.timeout_scale;
+        let dialled = grpc::dial(self.context.network.as_ref(), address, &expected, scale).await?;
         Ok(dialled.channel)
     }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use chronik_base::io::grpc;
-use chronik_base::io::net::{Connection, Listener, NetworkFuture};
+use chronik_base::io::net::{Connection, Listener, NetworkFuture, TimeoutScale};
 use tokio::io::AsyncReadExt as _;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
@@ -78,7 +78,7 @@ async fn start_peer(network: &CountingNetwork, peer: &LocalNode) -> JoinHandle<(
     let service = PeersService::new(peer.clone(), false, stop.clone());
     let routes = Routes::new(PeersService::server(service));
     tokio::spawn(async move {
-        let _ = grpc::serve(listener, routes, stop).await;
+        let _ = grpc::serve(listener, routes, TimeoutScale::default(), stop).await;
     })
 }
 

@@ -17,7 +17,7 @@ use crate::metadata::heartbeat::{PacketLoss, PacketLosses};
 
 /// An idle link sends some 30 heartbeats in this time.
 const MEMORY: Duration = Duration::from_secs(10);
-/// A loss is sustained if so many samples have one. A short interruption shows in two: when it begins, and when it ends.
+/// A loss is sustained if so many samples have one. The beginning of an interruption shows in one or two.
 const MIN_LOSSY_SAMPLES: usize = 4;
 
 /// Between two calls of `measure`.
@@ -25,12 +25,34 @@ const MIN_LOSSY_SAMPLES: usize = 4;
 pub(super) struct Packets {
     pub(super) delivered: u64,
     pub(super) lost: u64,
+    /// Of packets that an earlier sample counts as lost. The receiver reports them a round trip later.
+    late_duplicates: u64,
 }
 
 struct Link {
     peer: NodeId,
     counter: Arc<dyn PacketCounter>,
     last: PacketCounts,
+    /// Whether it has sent packets again since the last sample in which any arrived.
+    is_interrupted: bool,
+}
+
+impl Link {
+    /// `None` if no packet has arrived. A link that is broken, or whose peer is gone, is not judged here.
+    fn sample(&mut self, counts: PacketCounts) -> Option<Packets> {
+        let last = std::mem::replace(&mut self.last, counts);
+        let delivered = counts.delivered.wrapping_sub(last.delivered);
+        let retransmitted = counts.retransmitted.wrapping_sub(last.retransmitted);
+        let duplicates = counts.duplicates.wrapping_sub(last.duplicates);
+        if delivered == 0 {
+            self.is_interrupted |= retransmitted > 0;
+        }
+        (delivered > 0 && !std::mem::take(&mut self.is_interrupted)).then_some(Packets {
+            delivered: delivered.into(),
+            lost: retransmitted.saturating_sub(duplicates).into(),
+            late_duplicates: duplicates.saturating_sub(retransmitted).into(),
+        })
+    }
 }
 
 /// Clones share the links.
@@ -58,6 +80,7 @@ impl PacketLossMeter {
             peer,
             counter,
             last,
+            is_interrupted: false,
         };
         self.0.lock().links.push(link);
     }
@@ -70,14 +93,11 @@ impl PacketLossMeter {
             let Some(counts) = link.counter.counts() else {
                 return false;
             };
-            // A link on which nothing arrives is broken, or its peer is gone. That is not judged here.
-            if counts.delivered != link.last.delivered {
-                let last = std::mem::replace(&mut link.last, counts);
-                let retransmitted = counts.retransmitted.wrapping_sub(last.retransmitted);
-                let duplicates = counts.duplicates.wrapping_sub(last.duplicates);
+            if let Some(packets) = link.sample(counts) {
                 let sum = sums.entry(link.peer).or_default();
-                sum.delivered += u64::from(counts.delivered.wrapping_sub(last.delivered));
-                sum.lost += u64::from(retransmitted.saturating_sub(duplicates));
+                sum.delivered += packets.delivered;
+                sum.lost += packets.lost;
+                sum.late_duplicates += packets.late_duplicates;
             }
             true
         });
@@ -102,8 +122,11 @@ fn loss(newest_first: impl Iterator<Item = Packets>) -> PacketLoss {
     let mut highest = PacketLoss::default();
     for (earlier_samples, packets) in newest_first.enumerate() {
         sum.delivered += packets.delivered;
-        sum.lost += packets.lost;
-        lossy_samples += usize::from(packets.lost > 0);
+        let lost = packets.lost.saturating_sub(sum.late_duplicates);
+        sum.late_duplicates =
+            sum.late_duplicates.saturating_sub(packets.lost) + packets.late_duplicates;
+        sum.lost += lost;
+        lossy_samples += usize::from(lost > 0);
         let percent = (100 * sum.lost / (sum.delivered + sum.lost)) as u32;
         if earlier_samples + 1 >= MIN_LOSSY_SAMPLES {
             highest.recent = highest.recent.max(percent);
@@ -165,7 +188,9 @@ mod tests {
     fn an_interruption_and_a_busy_receiver_are_no_sustained_loss() {
         let (idle, cut) = ((8, [1, 0, 0]), (5, [0, 1, 0]));
         assert_eq!(loss_after(&[idle, cut]), (0, 0));
-        assert_eq!(loss_after(&[idle, cut, (5, [1, 0, 0])]), (50, 0));
+        assert_eq!(loss_after(&[idle, cut, (1, [1, 1, 0]), idle]), (0, 0));
+        let late_duplicates = [(1, [8, 2, 0]), (1, [8, 0, 2])].repeat(9);
+        assert_eq!(loss_after(&late_duplicates), (0, 0));
         assert_eq!(loss_after(&[(40, [8, 2, 2])]), (0, 0));
     }
 }

@@ -472,7 +472,7 @@ impl Partition {
         let move_needs =
             |node| registration.is_some_and(|it| it.move_needs(node, inputs.isr.minimum()));
         planner.set_health(
-            |node| image.is_degraded(node) && !move_needs(node),
+            |node| image.is_degraded(node) && !move_needs(node) && alive(node).is_some(),
             |node| image.node(node).is_some_and(|it| it.stopping),
         );
         let without_refilled = to_refill.and_then(|follower| {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use chronik_base::ids::{BrokerEpoch, NodeId};
 use chronik_base::io::grpc;
-use chronik_base::io::net::{Expected, Network as _};
+use chronik_base::io::net::{Expected, Network as _, TimeoutScale};
 use chronik_core::raft::peers::proto;
 use chronik_core::raft::peers::proto::peers_client::PeersClient;
 use chronik_core::stream::links::codec::{self, MAX_HANDSHAKE_FRAME_BYTES};
@@ -202,7 +202,7 @@ async fn dial_grpc(args: &ProbeArgs, network: &ProbeNetwork) -> io::Result<grpc:
         cluster: args.cluster.clone(),
         node: Some(args.to),
     };
-    grpc::dial(network, &args.grpc, &expected).await
+    grpc::dial(network, &args.grpc, &expected, TimeoutScale::default()).await
 }
 
 async fn probe_raft(args: &ProbeArgs, network: &ProbeNetwork) -> Result<Access, String> {

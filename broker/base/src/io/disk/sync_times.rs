@@ -47,6 +47,13 @@ impl SyncHistory {
         self.0.push_front(sample);
     }
 
+    /// Counts a faster sync as a part of the newest one, and returns whether it was. Of files that were written
+    /// together, only the first has to wait for the file system's journal.
+    pub(super) fn absorb(&mut self, sample: SyncSample) -> bool {
+        let newest = self.0.front_mut().filter(|it| it.wait() > sample.wait());
+        newest.map(|it| it.bytes += sample.bytes).is_some()
+    }
+
     /// `waiting` is how long the running operations have made no progress. It counts as a sync once it exceeds
     /// the last one. `None` before the first sync.
     pub(super) fn times(mut self, now: Duration, waiting: Duration) -> Option<SyncTimes> {

@@ -43,6 +43,8 @@ struct Operations {
     started: u64,
     last_progress: Duration,
     syncs: SyncHistory,
+    /// The number of the operation that the newest of them is from.
+    newest_sync: u64,
     /// Whether a simulated delay stands for the time of the syncs, which then take none.
     is_delayed: bool,
 }
@@ -58,6 +60,7 @@ pub struct DiskMonitor {
 struct OperationGuard {
     monitor: Arc<DiskMonitor>,
     number: u64,
+    start: Duration,
 }
 
 impl Drop for OperationGuard {
@@ -106,15 +109,18 @@ impl DiskMonitor {
         OperationGuard {
             monitor: self.clone(),
             number,
+            start: now,
         }
     }
 
-    fn note_sync(&self, start: Duration, bytes: u64) {
-        let end = self.clock.monotonic();
+    /// `sync` and `last_write` are numbers of operations on the same file.
+    fn note_sync(&self, sample: SyncSample, sync: u64, last_write: u64) {
         let mut operations = self.operations.lock();
-        operations.last_progress = end;
-        if !operations.is_delayed {
-            operations.syncs.record(SyncSample { start, end, bytes });
+        operations.last_progress = sample.end;
+        let is_of_same_group = last_write < operations.newest_sync;
+        if !(operations.is_delayed || (is_of_same_group && operations.syncs.absorb(sample))) {
+            operations.syncs.record(sample);
+            operations.newest_sync = sync;
         }
     }
 }
@@ -150,7 +156,10 @@ impl Disk for WatchedDisk {
             file: self.disk.open(path, mode)?,
             path: shared_path,
             monitor: self.monitor.clone(),
+            is_direct: mode == OpenMode::Direct,
             unsynced_bytes: AtomicU64::new(0),
+            unsynced_micros: AtomicU64::new(0),
+            last_write: AtomicU64::new(0),
         }))
     }
 
@@ -213,11 +222,11 @@ impl Disk for WatchedDisk {
     fn simulated_delay(&self) -> Option<BoxFuture<'static, ()>> {
         let delay = self.disk.simulated_delay();
         self.monitor.operations.lock().is_delayed = delay.is_some();
-        let (delay, start) = (delay?, self.monitor.clock.monotonic());
+        let delay = delay?;
         let running = self.monitor.begin("sync", Path::new("/").into());
         Some(Box::pin(async move {
             delay.await;
-            let (end, bytes) = (running.monitor.clock.monotonic(), 0);
+            let (start, end, bytes) = (running.start, running.monitor.clock.monotonic(), 0);
             let sample = SyncSample { start, end, bytes };
             running.monitor.operations.lock().syncs.record(sample);
         }))
@@ -228,8 +237,14 @@ struct WatchedFile {
     file: Arc<dyn DiskFile>,
     path: Arc<Path>,
     monitor: Arc<DiskMonitor>,
+    is_direct: bool,
     /// A sync without any may succeed although the disk hangs.
     unsynced_bytes: AtomicU64,
+    /// How long direct writes and `write_pages` have waited for the device. That counts for the next sync, which
+    /// may have nothing left to wait for.
+    unsynced_micros: AtomicU64,
+    /// The number of the operation.
+    last_write: AtomicU64,
 }
 
 impl WatchedFile {
@@ -245,12 +260,25 @@ impl WatchedFile {
         } else {
             "sync"
         };
-        let start = self.monitor.clock.monotonic();
-        self.watch(kind, sync)?;
+        let waited = Duration::from_micros(self.unsynced_micros.swap(0, Ordering::Relaxed));
+        let last_write = self.last_write.load(Ordering::Relaxed);
+        let running = self.monitor.begin(kind, self.path.clone());
+        sync(&*self.file)?;
         if bytes > 0 {
-            self.monitor.note_sync(start, bytes);
+            let (start, end) = (
+                running.start.saturating_sub(waited),
+                self.monitor.clock.monotonic(),
+            );
+            let sample = SyncSample { start, end, bytes };
+            self.monitor.note_sync(sample, running.number, last_write);
         }
         Ok(())
+    }
+
+    fn add_to_next_sync(&self, running: &OperationGuard) {
+        let waited = self.monitor.clock.monotonic().saturating_sub(running.start);
+        self.unsynced_micros
+            .fetch_add(waited.as_micros() as u64, Ordering::Relaxed);
     }
 }
 
@@ -270,7 +298,12 @@ impl ReadAt for WatchedFile {
 
 impl DiskFile for WatchedFile {
     fn write_all_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<()> {
-        self.watch("write", |file| file.write_all_at(parts, position))?;
+        let running = self.monitor.begin("write", self.path.clone());
+        self.file.write_all_at(parts, position)?;
+        if self.is_direct {
+            self.add_to_next_sync(&running);
+        }
+        self.last_write.store(running.number, Ordering::Relaxed);
         let bytes = parts.iter().map(|part| part.len() as u64).sum();
         self.unsynced_bytes.fetch_add(bytes, Ordering::Relaxed);
         Ok(())
@@ -295,7 +328,10 @@ impl DiskFile for WatchedFile {
     fn write_pages(&self, step: PageWrite) -> io::Result<()> {
         let is_large = self.unsynced_bytes.load(Ordering::Relaxed) > LARGE_SYNC_BYTES;
         let kind = if is_large { LARGE_SYNC } else { "write" };
-        self.watch(kind, |file| file.write_pages(step))
+        let running = self.monitor.begin(kind, self.path.clone());
+        self.file.write_pages(step)?;
+        self.add_to_next_sync(&running);
+        Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -363,6 +399,39 @@ mod tests {
             assert_eq!(oldest_at(6), (6, 2));
         });
         assert_eq!(monitor.oldest_operation(), None);
+    }
+
+    #[test]
+    fn the_wait_for_a_direct_write_counts_and_the_rest_of_a_group_does_not_hide_it() {
+        #[repr(align(4096))]
+        struct Block([u8; 4096]);
+        let (sim, clock) = (SimDisk::new(), Arc::new(SecondsClock::default()));
+        let monitor = DiskMonitor::new(clock.clone());
+        let disk = WatchedDisk::new(Arc::new(sim.clone()), monitor.clone());
+        let files = ["/a", "/b", "/slow"].map(|path| {
+            disk.open(Path::new(path), OpenMode::Create).expect("made");
+            disk.open(Path::new(path), OpenMode::Direct)
+                .expect("it exists")
+        });
+        let block = Block([0; 4096]);
+        let write = |file: &Arc<dyn DiskFile>| {
+            file.write_all_at(&[IoSlice::new(&block.0)], 0)
+                .expect("written");
+        };
+        std::thread::scope(|threads| {
+            let blocked = sim.block(Operation::Write, "slow");
+            threads.spawn(|| files.iter().for_each(write));
+            blocked.wait_until_reached();
+            clock.0.store(1, Ordering::Relaxed);
+        });
+        for file in files.iter().rev() {
+            file.sync_data().expect("synced");
+        }
+        let recent = || monitor.sync_times().expect("it has synced").recent;
+        assert!(recent() > Duration::from_millis(990), "{:?}", recent());
+        write(&files[0]);
+        files[0].sync_data().expect("synced");
+        assert_eq!(recent(), Duration::ZERO);
     }
 
     #[test]

@@ -11,7 +11,8 @@ use std::time::Duration;
 pub struct TimeoutScale(u8);
 
 impl TimeoutScale {
-    const MAX: u8 = 10;
+    /// With more, the steps of an orderly shutdown could take longer than all of it may.
+    const MAX: u8 = 5;
 
     pub const fn factor(self) -> u8 {
         self.0
@@ -44,11 +45,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_whole_factors_up_to_ten_are_accepted() {
+    fn only_whole_factors_up_to_five_are_accepted() {
         let scaled = |text: &str| Ok(text.parse::<TimeoutScale>()?.of(Duration::from_secs(2)));
-        assert_eq!(scaled("10"), Ok(Duration::from_secs(20)));
-        for text in ["0", "11", "1.5", "-1", ""] {
-            let error = "must be a whole number from 1 to 10".to_owned();
+        assert_eq!(scaled("5"), Ok(Duration::from_secs(10)));
+        for text in ["0", "6", "1.5", "-1", ""] {
+            let error = "must be a whole number from 1 to 5".to_owned();
             assert_eq!(scaled(text), Err(error));
         }
     }

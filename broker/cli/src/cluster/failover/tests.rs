@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use axum::Router;
 use axum::routing::post;
 use chronik_base::io::grpc;
-use chronik_base::io::net::Network as _;
 use chronik_base::io::net::real::RealNetwork;
+use chronik_base::io::net::{Network as _, TimeoutScale};
 use chronik_mirror::proto::{DescribeMirrorsRequest, DescribeMirrorsResponse};
 use chronik_protocol::ErrorCode;
 use serde_json::{Value, json};
@@ -119,7 +119,12 @@ impl FakeNode {
         let stop = CancellationToken::new();
         Self {
             address: listener.local_addr().to_string(),
-            server: tokio::spawn(grpc::serve(listener, calls.router(id).into(), stop.clone())),
+            server: tokio::spawn(grpc::serve(
+                listener,
+                calls.router(id).into(),
+                TimeoutScale::default(),
+                stop.clone(),
+            )),
             requests: calls.requests,
             running: stop.drop_guard(),
         }

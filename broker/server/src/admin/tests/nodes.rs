@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::io::grpc;
-use chronik_base::io::net::Network as _;
 use chronik_base::io::net::real::RealNetwork;
 use chronik_base::io::net::tls::TlsNetwork;
 use chronik_base::io::net::tls::testing::Authority;
+use chronik_base::io::net::{Network as _, TimeoutScale};
 use chronik_core::metadata::testing::node;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
@@ -106,7 +106,12 @@ async fn with_tls_a_node_accepts_only_callers_and_servers_with_the_expected_cert
     let authenticator = CallerAuthenticator::new("c", cluster.plane.clone());
     let service =
         admin_server::AdminServer::with_interceptor(cluster.services[0].clone(), authenticator);
-    let server = tokio::spawn(grpc::serve(listener, Routes::new(service), stop.clone()));
+    let server = tokio::spawn(grpc::serve(
+        listener,
+        Routes::new(service),
+        TimeoutScale::default(),
+        stop.clone(),
+    ));
 
     let nodes = |cluster: &str, node, directory| {
         GrpcNodes::new(
