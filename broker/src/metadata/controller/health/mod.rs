@@ -29,6 +29,9 @@ use crate::metadata::image::Image;
 const MIN_GRACE: Duration = Duration::from_millis(500);
 /// An empty command that takes longer has met a stall of the majority, and shows nothing.
 const MAX_COMMIT_TIME: Duration = Duration::from_secs(5);
+/// For a disk that is so slow, the empty command comes at once. If it is the controller's, that command costs the
+/// controller its term, and the next one begins again.
+const LONG_SYNC: Duration = Duration::from_secs(1);
 const DIAGNOSIS_INTERVAL: Duration = Duration::from_millis(100);
 /// A node that is degraded again within this time after its return must be well for longer.
 const RELAPSE_WINDOW: Duration = Duration::from_mins(30);
@@ -146,7 +149,9 @@ impl NodeHealth {
             let (action, first) = if observation.disk == DiskState::Stalled {
                 (HealthAction::Fence(node, observation.epoch), now)
             } else if let Some(cause) = self.suspects.get(&node) {
-                (HealthAction::Degrade(node, cause.clone()), now + MIN_GRACE)
+                let is_urgent = matches!(cause, Degradation::SlowDisk { sync_time, .. } if *sync_time >= LONG_SYNC);
+                let first = if is_urgent { now } else { now + MIN_GRACE };
+                (HealthAction::Degrade(node, cause.clone()), first)
             } else {
                 continue;
             };

@@ -121,6 +121,13 @@ fn a_node_with_a_slow_disk_is_degraded_until_it_has_been_well_for_a_while() {
 }
 
 #[test]
+fn a_disk_whose_syncs_take_seconds_is_confirmed_sooner() {
+    let (mut harness, reports) = (harness(), [Well, SyncMs(1_500), Well]);
+    assert_eq!(harness.degraded_after(400, reports), NONE);
+    assert_eq!(harness.degraded_after(300, reports), [1]);
+}
+
+#[test]
 fn each_relapse_makes_the_return_later_until_the_node_has_been_well_for_long() {
     let mut harness = harness();
     let seconds = [0, 1, 1, 1, 1, 1_801].map(|well_seconds| {
