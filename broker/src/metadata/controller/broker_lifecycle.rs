@@ -158,7 +158,7 @@ pub async fn send_heartbeats(
         };
         let leader = leader_hint.take().or_else(|| plane.leader());
         // A node whose Raft log waits for the disk does not notice a new leader.
-        let asks_all = state != DiskState::Working || detector.lacks_controller(options);
+        let asks_all = state != DiskState::Working || detector.doubts_controller(options);
         let receivers: BTreeSet<_> = voters(&image).filter(|_| asks_all).chain(leader).collect();
         let sends = receivers.into_iter();
         let sends = sends.map(|to| send_heartbeat(&*link, to, &heartbeat, options));

@@ -53,9 +53,9 @@ pub(super) struct IsolationDetector {
 }
 
 impl IsolationDetector {
-    /// Whether heartbeats should go to all voters.
-    pub(super) fn lacks_controller(&self, options: &ControllerOptions) -> bool {
-        self.without_controller >= options.probe_after
+    /// Whether heartbeats should go to all voters. A node that is behind may still take itself for the controller.
+    pub(super) fn doubts_controller(&self, options: &ControllerOptions) -> bool {
+        self.without_controller >= options.probe_after || !self.behind.is_zero()
     }
 
     /// `elapsed` is the time since the last call.
@@ -151,6 +151,16 @@ mod tests {
             [fenced, fenced, fenced, behind, None]
         );
         assert_eq!(states([(BEHIND, 2), (BEHIND, 1)]), [None, behind]);
+    }
+
+    #[test]
+    fn a_node_asks_all_voters_for_as_long_as_it_is_behind() {
+        let (mut detector, options) = (IsolationDetector::default(), ControllerOptions::default());
+        let doubts = [WELL, BEHIND, BEHIND, WELL].map(|contact| {
+            detector.update(contact, options.heartbeat_interval, &options);
+            detector.doubts_controller(&options)
+        });
+        assert_eq!(doubts, [false, true, true, false]);
     }
 
     #[test]
