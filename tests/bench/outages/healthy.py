@@ -20,6 +20,8 @@ from .name_server import NameServer
 from .network import NODES, new_network
 
 PHASE_SECONDS = 20
+# A load ends if a node stops while it starts.
+START_SECONDS = 10
 FLOOD = "produce --topic few --size 1024 --linger-ms 5 --batch-bytes 500000"
 APPLICATIONS = "roundtrip --topic many --size 256 --linger-ms 5 --keyed --producers 4 --groups 1"
 
@@ -51,8 +53,9 @@ def flood_of_one_node(_brokers: Brokers, node: int) -> None:
 
 def catch_up(brokers: Brokers, node: int) -> None:
     with load(f"{APPLICATIONS} --rate 1000"):
-        run(*brokers.command("kill", str(node)))
         with load(FLOOD):
+            time.sleep(START_SECONDS)
+            run(*brokers.command("kill", str(node)))
             time.sleep(PHASE_SECONDS)
         run(*brokers.command("start", str(node)))
         brokers.wait_until_in_sync("few")
@@ -60,6 +63,7 @@ def catch_up(brokers: Brokers, node: int) -> None:
 
 def roll(brokers: Brokers, _node: int) -> None:
     with load(f"{APPLICATIONS} --rate 2000"), load(f"{FLOOD} --rate 10000"):
+        time.sleep(START_SECONDS)
         for node in NODES:
             run(*brokers.command("stop", str(node)))
             run(*brokers.command("start", str(node)))
@@ -100,7 +104,7 @@ def main() -> None:
     parser.add_argument("--minutes", type=float, default=30, help="(default: 30)")
     seconds = parser.parse_args().minutes * 60
     with ProcessPoolExecutor(1, max_tasks_per_child=1) as pool:
-        marks = [it for marks in pool.map(stress, [seconds / 2] * 2, [False, True]) for it in marks]
+        marks = [it for volumes in (False, True) for it in pool.submit(stress, seconds / 2, volumes).result()]
     print(f"\n{len(marks)} times a node was degraded.", *marks, sep="\n")
     sys.exit(1 if marks else 0)
 

@@ -106,7 +106,7 @@ impl NodeHealth {
     }
 
     pub(super) fn broken_links(&self, now: Duration) -> BrokenLinks {
-        let links = self.observations.broken_links(now);
+        let links = self.observations.shown_links(now);
         links.take(MAX_BROKEN_LINKS).collect()
     }
 

@@ -1,6 +1,6 @@
 //! What the controller has heard from each node in its term, and the symptoms that follow from it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use chronik_base::ids::{BrokerEpoch, NodeId};
@@ -33,6 +33,8 @@ pub(super) struct Observation {
     syncs: Option<SyncReport>,
     /// Each follower with its fault, and since when it has had any. `None` while the node starts.
     links: Option<BTreeMap<NodeId, (LinkFault, Duration)>>,
+    /// Those of these followers for which an ISR has waited since.
+    once_awaited: BTreeSet<NodeId>,
     losses: PacketLosses,
     last_late: Option<Duration>,
     /// When its last delayed heartbeats have arrived, the newest first.
@@ -83,6 +85,7 @@ impl Observations {
             is_fenced: node.fenced,
             syncs: None,
             links: None,
+            once_awaited: BTreeSet::new(),
             losses: PacketLosses::new(),
             last_late: None,
             delays: VecDeque::new(),
@@ -109,6 +112,10 @@ impl Observations {
                 .map(|(peer, &fault)| (*peer, (fault, since(peer))))
                 .collect()
         });
+        let links = known.links.iter().flatten();
+        let awaited = links
+            .filter(|(peer, it)| it.0 == LinkFault::Blocking || known.once_awaited.contains(peer));
+        known.once_awaited = awaited.map(|it| *it.0).collect();
         known.losses = heartbeat
             .links
             .as_ref()
@@ -200,8 +207,15 @@ impl Observations {
         survey
     }
 
+    /// For the status: the broken links, and those whose follower has left the ISRs too lately to count again.
+    pub(super) fn shown_links(&self, now: Duration) -> impl Iterator<Item = (NodeId, NodeId)> {
+        let failed = self.failed_links().map(|(from, to, ..)| (from, to));
+        let once_awaited = failed.filter(|(from, to)| self.nodes[from].once_awaited.contains(to));
+        self.broken_links(now).chain(once_awaited)
+    }
+
     /// The leader and the follower of each.
-    pub(super) fn broken_links(&self, now: Duration) -> impl Iterator<Item = (NodeId, NodeId)> {
+    fn broken_links(&self, now: Duration) -> impl Iterator<Item = (NodeId, NodeId)> {
         self.failed_links()
             .filter_map(move |(from, to, fault, since)| {
                 let has_lasted = now.saturating_sub(since) >= self.unsteady_limit;

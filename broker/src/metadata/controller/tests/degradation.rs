@@ -267,8 +267,10 @@ fn replies_name_a_broken_link_while_it_lasts() {
         }
     };
     assert_eq!(links_after(100, Links(LinkFault::Blocking, &[2])), 1);
-    assert_eq!(links_after(9_000, Links(LinkFault::Unsteady, &[2])), 1);
+    assert_eq!(links_after(100, Links(LinkFault::Unsteady, &[2])), 1);
     assert_eq!(links_after(100, Well), 0);
+    assert_eq!(links_after(7_000, Links(LinkFault::Unsteady, &[2])), 0);
+    assert_eq!(links_after(2_000, Links(LinkFault::Unsteady, &[2])), 1);
 }
 
 #[test]
