@@ -24,7 +24,7 @@ pub enum Degradation {
     },
     /// Records don't get through between the node and these.
     BrokenLinks { peers: Vec<NodeId> },
-    /// Of the packets between the node and at least two others, and between any other two.
+    /// Of the packets on the links of the node, and on those between other nodes.
     PacketLoss { percent: u32, others_percent: u32 },
     /// It was fenced for its silence, and returned without a restart, so many times.
     Unreliable { outages: u32 },

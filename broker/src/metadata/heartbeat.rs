@@ -63,7 +63,7 @@ pub struct PacketLoss {
     pub sustained: u32,
 }
 
-/// By leader or follower. Those without any loss are left out.
+/// By leader or follower. Those to which no packet has got through lately are left out.
 pub type PacketLosses = BTreeMap<NodeId, PacketLoss>;
 
 /// What is wrong with the replication links of a node.

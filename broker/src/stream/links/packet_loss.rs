@@ -85,7 +85,7 @@ impl PacketLossMeter {
         self.0.lock().links.push(link);
     }
 
-    /// Takes a sample of each peer, and passes it to `count`. Returns the peers with any loss.
+    /// Takes a sample of each peer, and passes it to `count`.
     pub(super) fn measure(&self, now: Instant, count: impl Fn(NodeId, Packets)) -> PacketLosses {
         let mut state = self.0.lock();
         let mut sums: BTreeMap<NodeId, Packets> = BTreeMap::new();
@@ -112,7 +112,7 @@ impl PacketLossMeter {
         });
         let losses = state.samples.iter();
         let losses = losses.map(|(&peer, samples)| (peer, loss(samples.iter().map(|it| it.1))));
-        losses.filter(|(_, loss)| loss.recent > 0).collect()
+        losses.collect()
     }
 }
 

@@ -40,7 +40,7 @@ pub(super) fn diagnose(node: NodeId, survey: &Survey) -> Option<Degradation> {
     let others = || survey.iter().filter(|it| *it.0 != node).map(|it| it.1);
     slow_disk(own, others())
         .or_else(|| broken_links(own, others()))
-        .or_else(|| packet_loss(node, own, others()))
+        .or_else(|| packet_loss(node, survey))
         .or_else(|| unreliable(own, others()))
 }
 
@@ -79,20 +79,29 @@ fn broken_links<'a>(
     })
 }
 
-/// As with broken links, it takes two.
-fn packet_loss<'a>(
-    node: NodeId,
-    own: &Symptoms,
-    others: impl Iterator<Item = &'a Symptoms>,
-) -> Option<Degradation> {
-    let mut percents: Vec<u32> = own.losses.values().map(|it| it.sustained).collect();
-    percents.sort_unstable();
-    let percent = *percents.iter().nth_back(1)?;
-    let highest_loss = |other: &Symptoms| {
-        let losses = other.losses.iter().filter(|(peer, _)| **peer != node);
-        losses.map(|(_, it)| it.recent).max().unwrap_or(0)
+/// As with broken links, it takes two. But a node's only link blames it, if the other end has one that is sound.
+fn packet_loss(node: NodeId, survey: &Survey) -> Option<Degradation> {
+    let own = &survey.get(&node)?.losses;
+    let highest_loss = |other: &NodeId| {
+        let losses = survey.get(other)?.losses.iter();
+        losses
+            .filter(|it| *it.0 != node)
+            .map(|it| it.1.recent)
+            .max()
     };
-    let others_percent = upper_median(others.map(highest_loss))?;
+    let mut percents: Vec<u32> = own.values().map(|it| it.sustained).collect();
+    percents.sort_unstable();
+    let (percent, others_percent) = match percents[..] {
+        [] => return None,
+        [only] => (only, own.keys().find_map(highest_loss)?),
+        [.., second_worst, _] => {
+            let others = survey.keys().filter(|it| **it != node);
+            (
+                second_worst,
+                upper_median(others.filter_map(highest_loss)).unwrap_or(0),
+            )
+        }
+    };
     (percent >= LOSSY_PERCENT.max(others_percent * LOSSY_FACTOR)).then_some(
         Degradation::PacketLoss {
             percent,
@@ -208,6 +217,11 @@ mod tests {
             let links = [(1, 0, to_0), (1, 2, to_2), (0, 2, others)];
             assert_eq!(blamed(with_losses(3, &links)), expected, "{links:?}");
         }
+        assert_eq!(blamed(with_losses(5, &[(0, 1, 20), (0, 2, 0)])), [1]);
+        assert_eq!(blamed(with_losses(3, &[(0, 1, 20), (0, 2, 20)])), [0]);
+        assert_eq!(blamed(with_losses(3, &[(0, 1, 20)])), NONE);
+        let all_that_exist = [(0, 1, 20), (0, 2, 20), (1, 2, 20)];
+        assert_eq!(blamed(with_losses(7, &all_that_exist)), NONE);
     }
 
     #[test]

@@ -62,7 +62,16 @@ impl ControllerHarness {
                     recent: 25,
                     sustained: 20,
                 };
-                let losses = peers.iter().map(|it| (NodeId::new(*it), loss));
+                let loss = |peer| {
+                    if peers.contains(&peer) {
+                        loss
+                    } else {
+                        PacketLoss::default()
+                    }
+                };
+                let losses = (0..3)
+                    .filter(|it| *it != id)
+                    .map(|it| (NodeId::new(it), loss(it)));
                 (
                     2,
                     Some(LinkReport {
