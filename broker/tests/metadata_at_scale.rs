@@ -11,9 +11,9 @@ use chronik_base::io::clock::SystemClock;
 use chronik_base::io::disk::real::RealDisk;
 use chronik_base::io::grpc;
 use chronik_base::io::net::Network as _;
-use chronik_base::io::net::TimeoutScale;
 use chronik_base::io::net::real::RealNetwork;
 use chronik_base::io::rng::Rng;
+use chronik_base::timeouts::TimeoutScale;
 use chronik_core::metadata::controller::drain_planner::next_drain_moves;
 use chronik_core::metadata::{
     ClusterVersion, Command, FullDisks, Image, Membership as _, MetadataPlane, NewTopic, Node,

@@ -6,6 +6,7 @@
 //! - [`logging`]: the log of the process
 //! - [`record`]: Kafka's record batches and their compression
 //! - [`security`]: principals, SASL mechanisms, ACLs and quotas, without I/O
+//! - [`timeouts`]: the factor of the timeouts between nodes
 
 pub mod deletion;
 pub mod ids;
@@ -15,3 +16,4 @@ pub mod record;
 pub mod security;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+pub mod timeouts;

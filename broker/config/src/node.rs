@@ -8,8 +8,8 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use chronik_base::ids::NodeId;
-use chronik_base::io::net::TimeoutScale;
 use chronik_base::security::authorizer::AuthorizerConfig;
+use chronik_base::timeouts::TimeoutScale;
 use chronik_core::metadata::Endpoint;
 use chronik_core::wal::Durability;
 

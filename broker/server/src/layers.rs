@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 const LAYERS: &[(&str, &str)] = &[
     (
         "cli",
-        "server node admin registry schema mirror client remote config datadir logging log wal metadata security protocol record io ids",
+        "server node admin registry schema mirror client remote config datadir logging log wal metadata security protocol record io ids timeouts",
     ),
     (
         "server",
@@ -21,7 +21,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "node",
-        "console_backend registry kafka mirror coordinator admin clock remote config datadir stream raft log wal metadata protocol io ids",
+        "console_backend registry kafka mirror coordinator admin clock remote config datadir stream raft log wal metadata protocol io ids timeouts",
     ),
     (
         "console_backend",
@@ -45,7 +45,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "admin",
-        "clock coordinator remote config stream raft log metadata security io ids",
+        "clock coordinator remote config stream raft log metadata security io ids timeouts",
     ),
     ("clock", "metadata io ids"),
     (
@@ -57,20 +57,24 @@ const LAYERS: &[(&str, &str)] = &[
         "remote",
         "config stream log metadata record deletion io ids",
     ),
-    ("config", "stream log wal metadata security record io ids"),
+    (
+        "config",
+        "stream log wal metadata security record io ids timeouts",
+    ),
     ("datadir", "raft log wal io ids"),
     ("logging", "io"),
-    ("stream", "log wal metadata record io ids"),
-    ("raft", "metadata io ids"),
+    ("stream", "log wal metadata record io ids timeouts"),
+    ("raft", "metadata io ids timeouts"),
     ("log", "wal record deletion io ids"),
     ("wal", "io"),
-    ("metadata", "security ids"),
+    ("metadata", "security ids timeouts"),
     ("security", ""),
     ("protocol", "record io ids"),
     ("record", "ids"),
-    ("io", ""),
+    ("io", "timeouts"),
     ("deletion", ""),
     ("ids", ""),
+    ("timeouts", ""),
 ];
 
 /// The crates whose top-level modules are rows of [`LAYERS`], each with its directory in `broker`.
@@ -96,7 +100,7 @@ const MODULE_CRATES: [&str; 11] = [
 ];
 
 /// The modules of the metadata plane. They must not use modules that handle messages.
-const METADATA_PLANE: [&str; 5] = ["raft", "metadata", "security", "io", "ids"];
+const METADATA_PLANE: [&str; 6] = ["raft", "metadata", "security", "io", "ids", "timeouts"];
 
 /// External crates with Kafka's message format.
 const MESSAGE_CRATES: [&str; 2] = ["kafka_wire", "rdkafka"];

@@ -33,7 +33,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use chronik_base::ids::NodeId;
-use chronik_base::io::net::TimeoutScale;
+use chronik_base::timeouts::TimeoutScale;
 
 pub mod audit;
 mod backup_check;

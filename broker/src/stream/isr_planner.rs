@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use chronik_base::ids::{BrokerEpoch, NodeId, Offset, PartitionEpoch};
-use chronik_base::io::net::TimeoutScale;
+use chronik_base::timeouts::TimeoutScale;
 use smallvec::SmallVec;
 
 use super::ShrinkReason;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use chronik_base::ids::{NodeId, TopicPartition};
-use chronik_base::io::net::TimeoutScale;
+use chronik_base::timeouts::TimeoutScale;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 

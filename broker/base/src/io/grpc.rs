@@ -20,7 +20,8 @@ use tonic::service::Routes;
 use tonic::transport::server::Connected;
 use tonic::transport::{Channel, Endpoint, Server};
 
-use super::net::{Connection, Expected, Listener, Network, PeerIdentity, Stream, TimeoutScale};
+use super::net::{Connection, Expected, Listener, Network, PeerIdentity, Stream};
+use crate::timeouts::TimeoutScale;
 
 /// Interval between keepalive pings on an idle connection.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);

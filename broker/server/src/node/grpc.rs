@@ -322,8 +322,8 @@ mod tests {
     use chronik_base::ids::{NodeId, TopicId, TopicPartition};
     use chronik_base::io::clock::SystemClock;
     use chronik_base::io::net::Network as _;
-    use chronik_base::io::net::TimeoutScale;
     use chronik_base::io::net::real::RealNetwork;
+    use chronik_base::timeouts::TimeoutScale;
     use chronik_config::load;
     use chronik_core::metadata::testing::TestMember;
     use chronik_core::metadata::testing::{InMemoryMetadata, node};

@@ -15,7 +15,7 @@
 
 use std::time::Duration;
 
-use chronik_base::io::net::TimeoutScale;
+use chronik_base::timeouts::TimeoutScale;
 
 use super::image::Image;
 use super::topology::ConfigResource;

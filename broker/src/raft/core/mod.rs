@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use chronik_base::ids::NodeId;
 use chronik_base::io::disk::Disk;
-use chronik_base::io::net::TimeoutScale;
+use chronik_base::timeouts::TimeoutScale;
 use election::{ELECTION_TICKS, FailoverCampaigns, HEARTBEAT_TICKS};
 use futures::future::BoxFuture;
 use raft::eraftpb::{Message, MessageType};

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_base::ids::NodeId;
-use chronik_base::io::net::TimeoutScale;
 use chronik_base::io::rate_limited_log::RateLimitedLog;
+use chronik_base::timeouts::TimeoutScale;
 use tokio::sync::{OwnedSemaphorePermit, oneshot, watch};
 
 use super::{RaftNode, units_of};

@@ -8,7 +8,8 @@ mod frames;
 pub mod proto;
 
 use chronik_base::ids::NodeId;
-use chronik_base::io::net::{Expected, PeerIdentity, TimeoutScale};
+use chronik_base::io::net::{Expected, PeerIdentity};
+use chronik_base::timeouts::TimeoutScale;
 pub(super) use frames::{MessageAssembler, frames_of};
 pub(super) use proto::*;
 use uuid::Uuid;

@@ -8,9 +8,9 @@ use chronik_base::ids::NodeId;
 use chronik_base::io::clock::SystemClock;
 use chronik_base::io::disk::Disk as _;
 use chronik_base::io::disk::sim::{Operation, SimDisk};
-use chronik_base::io::net::TimeoutScale;
 use chronik_base::io::net::real::RealNetwork;
 use chronik_base::io::rng::Rng;
+use chronik_base::timeouts::TimeoutScale;
 use parking_lot::Mutex;
 
 use super::set;

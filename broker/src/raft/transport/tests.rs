@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use chronik_base::io::grpc;
-use chronik_base::io::net::{Connection, Listener, NetworkFuture, TimeoutScale};
+use chronik_base::io::net::{Connection, Listener, NetworkFuture};
+use chronik_base::timeouts::TimeoutScale;
 use tokio::io::AsyncReadExt as _;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_base::ids::{BrokerEpoch, NodeId};
-use chronik_base::io::net::{PeerIdentity, TimeoutScale};
+use chronik_base::io::net::PeerIdentity;
+use chronik_base::timeouts::TimeoutScale;
 use uuid::Uuid;
 
 use super::frame::{BrokerIdentity, Hello};

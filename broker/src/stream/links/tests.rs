@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use chronik_base::ids::NodeId;
 use chronik_base::io::net::Network;
-use chronik_base::io::net::TimeoutScale;
 use chronik_base::io::net::real::RealNetwork;
 use chronik_base::io::net::tls::TlsNetwork;
 use chronik_base::io::net::tls::testing::Authority;
+use chronik_base::timeouts::TimeoutScale;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

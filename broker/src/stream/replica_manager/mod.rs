@@ -18,7 +18,7 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use chronik_base::ids::{
     BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, TopicId, TopicPartition,
 };
-use chronik_base::io::net::TimeoutScale;
+use chronik_base::timeouts::TimeoutScale;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 

@@ -6,7 +6,6 @@ mod names;
 mod packets;
 pub mod plain;
 pub mod real;
-mod timeout_scale;
 pub mod tls;
 
 use std::fmt;
@@ -17,7 +16,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 pub use packets::{PacketCounter, PacketCounts};
-pub use timeout_scale::TimeoutScale;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// The future that [`Network`] and [`Listener`] return.

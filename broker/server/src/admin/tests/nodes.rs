@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::io::grpc;
+use chronik_base::io::net::Network as _;
 use chronik_base::io::net::real::RealNetwork;
 use chronik_base::io::net::tls::TlsNetwork;
 use chronik_base::io::net::tls::testing::Authority;
-use chronik_base::io::net::{Network as _, TimeoutScale};
+use chronik_base::timeouts::TimeoutScale;
 use chronik_core::metadata::testing::node;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;

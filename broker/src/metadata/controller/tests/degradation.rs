@@ -257,7 +257,8 @@ fn a_node_that_loses_packets_is_degraded_in_either_direction_and_as_the_controll
             "its links lose 20 % of their packets, those of the others 0 %"
         );
         assert_eq!(harness.degraded_after(60_000, reports), [expected]);
-        assert!((10..=11).contains(&harness.seconds_to_return()));
+        let seconds = harness.seconds_to_return();
+        assert!((10..=11).contains(&seconds), "{reports:?}: {seconds}");
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use chronik_base::ids::NodeId;
 use chronik_base::io::disk::sim::SimDisk;
-use chronik_base::io::net::TimeoutScale;
+use chronik_base::timeouts::TimeoutScale;
 use raft::eraftpb::{Message, MessageType};
 use uuid::Uuid;
 

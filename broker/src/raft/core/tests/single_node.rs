@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chronik_base::ids::{NodeId, PartitionIndex, TopicPartition};
 use chronik_base::io::disk::sim::{Operation, SimDisk};
-use chronik_base::io::net::TimeoutScale;
+use chronik_base::timeouts::TimeoutScale;
 use raft::Storage as _;
 
 use super::{NOW, SMALL, dir};

@@ -1,7 +1,7 @@
 //! Tests of single parts of the leader's end.
 
 use chronik_base::ids::Offset;
-use chronik_base::io::net::TimeoutScale;
+use chronik_base::timeouts::TimeoutScale;
 use tokio::io::AsyncWriteExt;
 
 use super::connect::FollowerConnection;

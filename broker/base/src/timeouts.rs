@@ -1,4 +1,4 @@
-//! [`TimeoutScale`].
+//! The factor of the timeouts between nodes.
 
 use std::str::FromStr;
 use std::time::Duration;
