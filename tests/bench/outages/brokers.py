@@ -3,6 +3,8 @@
 import contextlib
 import json
 import re
+import socket
+import struct
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -13,6 +15,7 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaExcepti
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 from harness import CHRONIK, HERE, KAFKA, TIMEOUT_SECONDS, run, wait_until
+from wire import request, string
 
 from .network import NODES, host_name
 
@@ -23,6 +26,7 @@ HTTP_OFFSET, GRPC_OFFSET, WAL_OFFSET = 50, 60, 70
 # A topic with a size limit needs this setting, or a flood fills the disk.
 FREQUENT_RETENTION = "log.retention.check.interval.ms=2000"
 VOLUME = HERE / "../disk/volume"
+FIND_COORDINATOR = 10
 COORDINATOR_ERRORS = (
     KafkaError.NOT_COORDINATOR,
     KafkaError.COORDINATOR_LOAD_IN_PROGRESS,
@@ -104,13 +108,13 @@ class Brokers:
 
     def coordinator(self, group: str) -> int | None:
         """`None` while the coordinator starts."""
-        try:
-            description = self.admin.describe_consumer_groups([group], request_timeout=TIMEOUT_SECONDS)[group].result()
-        except KafkaException as error:
-            if error.args[0].code() not in COORDINATOR_ERRORS:
-                raise
-            return None
-        return int(description.coordinator.id)
+        # The admin client can only describe a group, for which it waits in vain if Kafka does not know that yet.
+        with socket.create_connection((host_name(NODES[0]), BASE_PORT), TIMEOUT_SECONDS) as connection:
+            connection.sendall(request(FIND_COORDINATOR, 0, string(group)))
+            error, node = struct.unpack(">8xhi", connection.recv(14, socket.MSG_WAITALL))
+        if error and error not in COORDINATOR_ERRORS:
+            raise KafkaException(KafkaError(error))
+        return None if error else int(node)
 
     def has_coordinator(self, group: str) -> bool:
         return self.coordinator(group) is not None
