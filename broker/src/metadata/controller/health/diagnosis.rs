@@ -93,7 +93,10 @@ fn packet_loss(node: NodeId, survey: &Survey) -> Option<Degradation> {
     percents.sort_unstable();
     let (percent, others_percent) = match percents[..] {
         [] => return None,
-        [only] => (only, own.keys().find_map(highest_loss)?),
+        [only] => {
+            let of_other_end = own.keys().find_map(highest_loss);
+            (only, of_other_end.filter(|it| *it < LOSSY_PERCENT)?)
+        }
         [.., second_worst, _] => {
             let others = survey.keys().filter(|it| **it != node);
             (
@@ -218,7 +221,7 @@ mod tests {
             assert_eq!(blamed(with_losses(3, &links)), expected, "{links:?}");
         }
         assert_eq!(blamed(with_losses(5, &[(0, 1, 20), (0, 2, 0)])), [1]);
-        assert_eq!(blamed(with_losses(3, &[(0, 1, 20), (0, 2, 20)])), [0]);
+        assert_eq!(blamed(with_losses(3, &[(0, 1, 5), (0, 2, 25)])), [0]);
         assert_eq!(blamed(with_losses(3, &[(0, 1, 20)])), NONE);
         let all_that_exist = [(0, 1, 20), (0, 2, 20), (1, 2, 20)];
         assert_eq!(blamed(with_losses(7, &all_that_exist)), NONE);

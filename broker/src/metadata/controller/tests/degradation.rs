@@ -258,7 +258,9 @@ fn a_node_that_loses_packets_is_degraded_in_either_direction_and_as_the_controll
         );
         assert_eq!(harness.degraded_after(60_000, reports), [expected]);
         let seconds = harness.seconds_to_return();
-        assert!((10..=11).contains(&seconds), "{reports:?}: {seconds}");
+        // A node that was silent counts as late for a little over a second.
+        let is_silent = matches!(reports[1], Silent);
+        assert_eq!(seconds, if is_silent { 12 } else { 10 }, "{reports:?}");
     }
 }
 
