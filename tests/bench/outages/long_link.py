@@ -12,7 +12,7 @@ from pathlib import Path
 
 from harness import PORT, Cluster, chronik, cluster, print_table, spread, tool
 
-from .brokers import BASE_PORT, BOOTSTRAP, CHRONIK_SIDE, GRPC_OFFSET, FREQUENT_RETENTION, Brokers, running
+from .brokers import BASE_PORT, BOOTSTRAP, CHRONIK_SIDE, FREQUENT_RETENTION, GRPC_OFFSET, Brokers, running
 from .delay_line import MTU, delay_line
 from .name_server import NameServer
 from .network import address, new_network
@@ -49,7 +49,8 @@ def measure(brokers: Brokers, set_round_trip: Callable[[float], None], milliseco
     (brokers.folder / "source.properties").write_text(f"bootstrap.servers={BOOTSTRAP}\n")
     print_table(["", "no delay", f"{milliseconds} ms", "ratio"], [])
     for name, case in (("acks=all, MB/s", flood), ("acks=all at 1 MB/s, p99 in ms", latency), ("mirror, MB/s", mirror)):
-        near, far = [], []
+        near: list[float] = []
+        far: list[float] = []
         for _ in range(rounds):
             for seconds, results in ((0, near), (milliseconds / 1000, far)):
                 set_round_trip(seconds)
