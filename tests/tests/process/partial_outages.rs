@@ -48,9 +48,9 @@ fn set_link_broken(
     network.set_port_blocked(from, (to, port(&address)), is_broken);
 }
 
-/// The value of a series of a node's replica manager.
+/// The value of a series of a node's metrics.
 fn counter(cluster: &Cluster, node: usize, series: &str) -> f64 {
-    let prefix = format!("kafka_server_replicamanager_{series} ");
+    let prefix = format!("{series} ");
     let metrics = cluster[node].metrics();
     let value = metrics.lines().find_map(|it| it.strip_prefix(&prefix));
     value.expect("it is shown").parse().expect("a number")
@@ -73,7 +73,11 @@ async fn writes_go_on_without_a_follower_that_its_leader_cannot_reach() {
         wait_until("the reason in the log and in the metrics", || {
             let lines = cluster[leader].log_lines_containing("a follower has left the ISR");
             lines.iter().any(|it| it["reason"] == "link")
-                && counter(&cluster, leader, r#"isrshrinks_total{reason="link"}"#) > 0.0
+                && counter(
+                    &cluster,
+                    leader,
+                    r#"kafka_server_replicamanager_isrshrinks_total{reason="link"}"#,
+                ) > 0.0
         });
         let line = format!("node {} can't replicate to node {}", link.0, link.1);
         wait_until("the link in the status", || {
@@ -82,7 +86,13 @@ async fn writes_go_on_without_a_follower_that_its_leader_cannot_reach() {
     });
     set_link_broken(&network, &cluster, link, false);
     wait_until_recovered(&cluster);
-    assert!(counter(&cluster, leader, "isrexpands_total") > 0.0);
+    assert!(
+        counter(
+            &cluster,
+            leader,
+            "kafka_server_replicamanager_isrexpands_total"
+        ) > 0.0
+    );
     load.stop_and_verify(&cluster).await;
     block_in_place(|| cluster.stop_and_compare_replicas(TOPIC));
 }
@@ -123,16 +133,11 @@ async fn a_controller_that_loses_packets_is_degraded_and_hands_over() {
     network.drop_packets(sick, Some("numgen random mod 100 < 12"));
     wait_until_degraded(&cluster, sick, "its links lose");
     let others = [(sick + 1) % 3, (sick + 2) % 3];
-    block_in_place(|| {
-        wait_until("another controller", || {
-            cluster.raft_leader(&others) != sick
-        });
-    });
+    // Waits until one of them is the controller.
+    block_in_place(|| cluster.raft_leader(&others));
     load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
-    let metrics = cluster[others[0]].metrics();
-    let series = format!("chronik_replication_lost_packets_total{{peer=\"{sick}\"}} ");
-    let lost = metrics.lines().find_map(|it| it.strip_prefix(&series));
-    assert!(lost.is_some_and(|it| it != "0"), "{lost:?}");
+    let lost = format!("chronik_replication_lost_packets_total{{peer=\"{sick}\"}}");
+    assert!(counter(&cluster, others[0], &lost) > 0.0);
     network.drop_packets(sick, None);
     block_in_place(|| {
         // Until the loss is forgotten, the node would be degraded again.
