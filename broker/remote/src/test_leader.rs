@@ -12,6 +12,7 @@ use chronik_base::io::rng::Rng;
 use chronik_base::record::{
     BatchBuilder, Compression, EndTransactionMarker, TransactionResult, TransactionVersion,
 };
+use chronik_base::timeouts::TimeoutScale;
 use chronik_config::Settings;
 use chronik_core::log::{AppendOrigin, EndState, LogConfig, TruncationReason, Verification};
 use chronik_core::metadata::testing::{InMemoryMetadata, claim_commands, node};
@@ -197,7 +198,13 @@ impl TestLeader {
         drop(plane.propose(register));
         let mut node = other.unwrap_or(self.node);
         let (epoch, logs) = (broker_epoch(&plane), node.dirs.clone());
-        node.partitions = ReplicaManager::new(NODE, epoch, logs, node.settings.clone());
+        node.partitions = ReplicaManager::new(
+            NODE,
+            epoch,
+            logs,
+            node.settings.clone(),
+            TimeoutScale::default(),
+        );
         node.plane = plane;
         let restarted = Self::start(node, self.setup, self.bucket);
         let image = restarted.node.plane.image();

@@ -18,7 +18,7 @@ pub async fn watch_links(
     metrics: &LinkMetrics,
     report: impl Fn(LinkReport),
 ) {
-    let memory = partitions.signals.timeout_scale().of(LINK_FAILURE_MEMORY);
+    let memory = partitions.signals.timeout_scale.of(LINK_FAILURE_MEMORY);
     let mut last_failures: BTreeMap<NodeId, Instant> = BTreeMap::new();
     loop {
         let (now, image) = (Instant::now(), partitions.image.load_full());

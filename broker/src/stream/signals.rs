@@ -2,8 +2,8 @@
 //! before, an ISR needs a check, or a link has failed.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, OnceLock};
 
 use chronik_base::ids::{NodeId, TopicPartition};
 use chronik_base::timeouts::TimeoutScale;
@@ -41,11 +41,11 @@ pub(super) struct ReplicaSignals {
     /// This and the next two go in the other direction: from the node to all partitions.
     pub(super) version: AppliedVersion,
     has_repairs: AtomicBool,
-    timeout_scale: OnceLock<TimeoutScale>,
+    pub(super) timeout_scale: TimeoutScale,
 }
 
-impl Default for ReplicaSignals {
-    fn default() -> Self {
+impl ReplicaSignals {
+    pub(super) fn new(timeout_scale: TimeoutScale) -> Self {
         Self {
             led_partitions_version: watch::Sender::new(0),
             isr_checks: Mutex::default(),
@@ -54,12 +54,10 @@ impl Default for ReplicaSignals {
             isr_counters: IsrCounters::default(),
             version: AppliedVersion::default(),
             has_repairs: AtomicBool::default(),
-            timeout_scale: OnceLock::new(),
+            timeout_scale,
         }
     }
-}
 
-impl ReplicaSignals {
     /// This node leads other partitions than before, or for other followers.
     pub(super) fn led_partitions_changed(&self) {
         self.led_partitions_version
@@ -69,15 +67,6 @@ impl ReplicaSignals {
     /// A number that changes with each `led_partitions_changed`.
     pub(super) fn led_partitions_version(&self) -> watch::Receiver<u64> {
         self.led_partitions_version.subscribe()
-    }
-
-    pub(super) fn set_timeout_scale(&self, scale: TimeoutScale) {
-        let set = self.timeout_scale.set(scale);
-        set.expect("it is set once, before anything is timed");
-    }
-
-    pub(super) fn timeout_scale(&self) -> TimeoutScale {
-        self.timeout_scale.get().copied().unwrap_or_default()
     }
 
     /// A task checks new leaders and repairs damage.

@@ -11,6 +11,7 @@ use chronik_base::io::disk::sim::{Operation, SimDisk};
 use chronik_base::io::disk::{Disk as _, OpenMode};
 use chronik_base::record::batch::set_offset_and_epoch;
 use chronik_base::record::{BatchBuilder, Compression};
+use chronik_base::timeouts::TimeoutScale;
 use futures::FutureExt;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -98,6 +99,7 @@ impl TestNode {
             broker_epoch(&plane),
             Arc::clone(&dirs),
             settings.clone(),
+            TimeoutScale::default(),
         );
         Self {
             disk,

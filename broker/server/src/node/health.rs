@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use super::tasks::TaskGroup;
 use super::{DiskWatchdog, Withdrawal, lifecycle};
 
-/// How often a node checks whether it is a degraded controller. One that loses packets would soon fence healthy nodes.
+/// How often a degraded node checks whether it is the controller. One that loses packets would soon fence healthy nodes.
 const HAND_OVER_INTERVAL: Duration = Duration::from_millis(100);
 /// Raft takes no proposals during an attempt, so those that fail become rare.
 const HAND_OVER_BACKOFF: Backoff = Backoff {
@@ -98,9 +98,12 @@ impl NodeHealth {
 
 /// A degraded controller would slow down each change of the metadata, and blame the others for its network.
 async fn hand_over_while_degraded(raft: &RaftNode) {
-    let mut attempts = 0;
-    loop {
-        tokio::time::sleep(HAND_OVER_INTERVAL).await;
+    let (mut images, mut attempts) = (raft.subscribe(), 0);
+    while images
+        .wait_for(|it| it.is_degraded(raft.node()))
+        .await
+        .is_ok()
+    {
         let image = raft.image();
         let has_healthy_successor = || {
             let successor = raft.status().successor(&image);
@@ -110,8 +113,10 @@ async fn hand_over_while_degraded(raft: &RaftNode) {
             lifecycle::transfer_raft_leadership(raft).await;
             attempts = u32::saturating_add(attempts, 1);
             tokio::time::sleep(HAND_OVER_BACKOFF.after(attempts)).await;
-        } else if raft.leadership().borrow().is_none() {
+        }
+        if raft.leadership().borrow().is_none() {
             attempts = 0;
         }
+        tokio::time::sleep(HAND_OVER_INTERVAL).await;
     }
 }

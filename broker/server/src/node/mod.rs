@@ -335,10 +335,14 @@ impl Planes {
             .await
             .map_err(|error| actual_reason(error, &mut fatal_errors))?;
         upgrade::prepare_further_dirs(&io.disk, &logs, raft.image().cluster_version()).await?;
-        let partitions =
-            ReplicaManager::new(local_node.node, epoch, logs.clone(), settings.clone());
+        let partitions = ReplicaManager::new(
+            local_node.node,
+            epoch,
+            logs.clone(),
+            settings.clone(),
+            local_node.timeout_scale,
+        );
         partitions.expect_repairs();
-        partitions.set_timeout_scale(local_node.timeout_scale);
         grpc_server.serve_replicas(&local_node, &partitions);
         let mut replica_tasks = TaskGroup::new();
         replica_tasks.spawn("raise the format of the data directory", |stop| {

@@ -148,11 +148,9 @@ impl Controller {
 
     pub fn heartbeat(&mut self, heartbeat: &Heartbeat, now: Duration) -> HeartbeatReply {
         self.health.heartbeat(heartbeat, &self.image, now);
-        let mut reply = self.sessions.heartbeat(heartbeat, &self.image, now);
-        if let HeartbeatReply::Alive { broken_links, .. } = &mut reply {
-            *broken_links = self.health.broken_links(now);
-        }
-        reply
+        let broken_links = self.health.broken_links(now);
+        self.sessions
+            .heartbeat(heartbeat, broken_links, &self.image, now)
     }
 
     /// A connection from the node closed, so it may be dead.

@@ -129,6 +129,7 @@ impl HeartbeatSessions {
     pub fn heartbeat(
         &mut self,
         heartbeat: &Heartbeat,
+        broken_links: BrokenLinks,
         image: &Image,
         now: Duration,
     ) -> HeartbeatReply {
@@ -153,7 +154,7 @@ impl HeartbeatSessions {
                     degraded: false,
                     reads_disk_state: true,
                     full_disks: self.full_disks(),
-                    broken_links: BrokenLinks::new(),
+                    broken_links,
                     clocks: self.clocks.report(now),
                 }
             } else {
@@ -188,7 +189,7 @@ impl HeartbeatSessions {
             degraded: image.is_degraded(id),
             reads_disk_state: true,
             full_disks: self.full_disks(),
-            broken_links: BrokenLinks::new(),
+            broken_links,
             clocks: self.clocks.report(now),
         }
     }

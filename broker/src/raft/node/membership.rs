@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use bytes::Bytes;
 use chronik_base::ids::NodeId;
 use futures::StreamExt as _;
@@ -152,10 +153,17 @@ impl HeartbeatLink for RaftNode {
                 ..
             } = &reply
             {
-                self.full_disks.store(Arc::new(full_disks.clone()));
-                self.broken_links.store(Arc::new(broken_links.clone()));
+                store_if_changed(&self.full_disks, full_disks);
+                store_if_changed(&self.broken_links, broken_links);
             }
             Ok(reply)
         })
+    }
+}
+
+/// A store waits for the readers on all threads, and nearly each reply repeats the one before.
+fn store_if_changed<T: Clone + PartialEq>(known: &ArcSwap<T>, new: &T) {
+    if **known.load() != *new {
+        known.store(Arc::new(new.clone()));
     }
 }

@@ -126,7 +126,7 @@ impl Partition {
         let mut isr_planner = IsrPlanner::new(
             self.node,
             &registration.replicas,
-            self.signals.timeout_scale(),
+            self.signals.timeout_scale,
         );
         let is_mirror = state.is_mirror();
         // The epoch of a mirror is raised in steps of any size (mirroring rule 5).

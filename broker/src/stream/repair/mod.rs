@@ -153,7 +153,7 @@ impl Repairs {
         &self,
         wanted: BTreeMap<NodeId, Vec<TopicPartition>>,
     ) -> BTreeMap<(TopicPartition, NodeId), ReplicaSummary> {
-        let time_limit = self.manager.signals.timeout_scale().of(DESCRIBE_TIMEOUT);
+        let time_limit = self.manager.signals.timeout_scale.of(DESCRIBE_TIMEOUT);
         let ask = async |(&node, ids): (&NodeId, &Vec<TopicPartition>)| {
             let mut found = Vec::new();
             for ids in ids.chunks(MAX_DESCRIBED) {

@@ -110,6 +110,7 @@ impl ReplicaManager {
         broker_epoch: BrokerEpoch,
         logs: Arc<LogDirs>,
         settings: Arc<dyn TopicSettings>,
+        timeout_scale: TimeoutScale,
     ) -> Arc<Self> {
         Arc::new(Self {
             node,
@@ -119,7 +120,7 @@ impl ReplicaManager {
             replicas: ArcSwap::default(),
             listeners: Mutex::default(),
             image: ArcSwapOption::empty(),
-            signals: Arc::default(),
+            signals: Arc::new(ReplicaSignals::new(timeout_scale)),
             applied_index: watch::Sender::new(0),
         })
     }
@@ -176,11 +177,6 @@ impl ReplicaManager {
     /// that has checked it.
     pub fn expect_repairs(&self) {
         self.signals.enable_repairs();
-    }
-
-    /// May be called once, before the first image is applied.
-    pub fn set_timeout_scale(&self, scale: TimeoutScale) {
-        self.signals.set_timeout_scale(scale);
     }
 
     /// Applies the current registrations of these replicas again, because they have met a prerequisite.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use chronik_base::ids::{Offset, PartitionIndex};
 use chronik_base::io::disk::Disk as _;
 use chronik_base::io::disk::sim::Operation;
+use chronik_base::timeouts::TimeoutScale;
 use futures::FutureExt;
 
 use super::*;
@@ -152,7 +153,13 @@ fn an_image_from_before_this_process_registered_changes_nothing() {
         .expect("it is there");
     let epoch = broker_epoch(&node.plane);
     let logs = Arc::clone(&node.dirs);
-    let restarted = ReplicaManager::new(NODE, epoch, logs, node.settings.clone());
+    let restarted = ReplicaManager::new(
+        NODE,
+        epoch,
+        logs,
+        node.settings.clone(),
+        TimeoutScale::default(),
+    );
     let empty = InMemoryMetadata::new().image();
     for image in [&stale, &empty] {
         restarted.apply(image).expect("the image is ignored");
@@ -185,7 +192,13 @@ fn a_leadership_given_to_a_later_registration_is_not_taken() {
 /// The replicas of the node after a restart, with the image of `plane`.
 fn restarted(node: &TestNode, plane: &InMemoryMetadata) -> Arc<ReplicaManager> {
     let logs = Arc::clone(&node.dirs);
-    let restarted = ReplicaManager::new(NODE, broker_epoch(plane), logs, node.settings.clone());
+    let restarted = ReplicaManager::new(
+        NODE,
+        broker_epoch(plane),
+        logs,
+        node.settings.clone(),
+        TimeoutScale::default(),
+    );
     restarted
         .apply(&plane.image())
         .expect("the image can be applied");
@@ -811,6 +824,7 @@ fn a_member_that_was_fenced_in_the_image_before_stays_in_the_isr() {
         broker_epoch(&node.plane),
         Arc::clone(&node.dirs),
         Arc::clone(&settings) as _,
+        TimeoutScale::default(),
     );
     let is_new = settings.partitions.set(Arc::downgrade(&partitions)).is_ok();
     assert!(is_new, "it is set once");
@@ -896,8 +910,13 @@ fn ten_thousand_partitions_are_brought_up() {
     println!("10,000 partitions proposed: {:?}", start.elapsed());
     for round in ["made", "opened again"] {
         let logs = Arc::clone(&node.dirs);
-        let partitions =
-            ReplicaManager::new(NODE, broker_epoch(&node.plane), logs, node.settings.clone());
+        let partitions = ReplicaManager::new(
+            NODE,
+            broker_epoch(&node.plane),
+            logs,
+            node.settings.clone(),
+            TimeoutScale::default(),
+        );
         let start = std::time::Instant::now();
         partitions
             .apply(&node.plane.image())
@@ -932,8 +951,13 @@ fn the_directories_of_many_new_topics_are_saved_once() {
         let created = node.plane.propose(Command::CreateTopic(topic));
         assert!(matches!(created.now_or_never(), Some(Ok(_))));
     }
-    let replicas =
-        ReplicaManager::new(NODE, broker_epoch(&node.plane), dirs, node.settings.clone());
+    let replicas = ReplicaManager::new(
+        NODE,
+        broker_epoch(&node.plane),
+        dirs,
+        node.settings.clone(),
+        TimeoutScale::default(),
+    );
     let image = node.plane.image();
     let operations = node.disk.record(|| {
         replicas.apply(&image).expect("the image can be applied");

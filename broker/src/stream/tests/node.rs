@@ -8,6 +8,7 @@ use chronik_base::ids::{BrokerEpoch, NodeId, Offset};
 use chronik_base::io::disk::sim::SimDisk;
 use chronik_base::record::batch::{BatchHeader, HEADER_BYTES};
 use chronik_base::record::records::Records;
+use chronik_base::timeouts::TimeoutScale;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
@@ -93,6 +94,7 @@ impl Member {
             epoch,
             crate::stream::testing::only_dir(&logs),
             Arc::new(settings),
+            TimeoutScale::default(),
         );
         partitions.set_remote_policy(RemotePolicy {
             may_remove: true,

@@ -93,6 +93,8 @@ fn packet_loss(node: NodeId, survey: &Survey) -> Option<Degradation> {
     percents.sort_unstable();
     let (percent, others_percent) = match percents[..] {
         [] => return None,
+        // The comparison below reads each link of the cluster.
+        [.., worst] if worst < LOSSY_PERCENT => return None,
         [only] => {
             let of_other_end = own.keys().find_map(highest_loss);
             (only, of_other_end.filter(|it| *it < LOSSY_PERCENT)?)

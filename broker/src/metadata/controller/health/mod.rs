@@ -65,6 +65,32 @@ enum Step {
     },
 }
 
+/// What must happen between a diagnosis and the degradation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Confirmation {
+    /// The symptoms last after an empty command, which follows this delay.
+    QuorumCheck { delay: Duration },
+    /// The symptoms last until the reports of all nodes have arrived. An empty command would show nothing.
+    AllReports,
+    /// The node returns from one more outage.
+    Return,
+}
+
+impl Confirmation {
+    fn of(cause: &Degradation) -> Self {
+        match cause {
+            Degradation::SlowDisk { sync_time, .. } if *sync_time >= LONG_SYNC => {
+                Self::QuorumCheck {
+                    delay: Duration::ZERO,
+                }
+            }
+            Degradation::PacketLoss { .. } => Self::AllReports,
+            Degradation::Unreliable { .. } => Self::Return,
+            _ => Self::QuorumCheck { delay: MIN_GRACE },
+        }
+    }
+}
+
 /// Of a node that is degraded, or was not long ago.
 #[derive(Debug, Clone, Copy)]
 struct Recovery {
@@ -76,10 +102,10 @@ struct Recovery {
 #[derive(Debug)]
 pub(super) struct NodeHealth {
     observations: Observations,
-    /// The nodes that should be degraded, and can be.
-    suspects: BTreeMap<NodeId, Degradation>,
-    /// Since when a node has been blamed for lost packets.
-    lossy_since: BTreeMap<NodeId, Duration>,
+    /// The nodes that should be degraded, and can be, each with the delay before its quorum check.
+    suspects: BTreeMap<NodeId, (Degradation, Duration)>,
+    /// Since when each diagnosis has waited for the reports of all nodes.
+    awaiting_reports: BTreeMap<NodeId, Duration>,
     next_diagnosis: Duration,
     steps: BTreeMap<NodeId, Step>,
     recoveries: BTreeMap<NodeId, Recovery>,
@@ -90,7 +116,7 @@ impl NodeHealth {
         Self {
             observations: Observations::new(local, options),
             suspects: BTreeMap::new(),
-            lossy_since: BTreeMap::new(),
+            awaiting_reports: BTreeMap::new(),
             next_diagnosis: Duration::ZERO,
             steps: BTreeMap::new(),
             recoveries: BTreeMap::new(),
@@ -148,10 +174,8 @@ impl NodeHealth {
         for (node, observation) in self.observations.active() {
             let (action, first) = if observation.disk == DiskState::Stalled {
                 (HealthAction::Fence(node, observation.epoch), now)
-            } else if let Some(cause) = self.suspects.get(&node) {
-                let is_urgent = matches!(cause, Degradation::SlowDisk { sync_time, .. } if *sync_time >= LONG_SYNC);
-                let first = if is_urgent { now } else { now + MIN_GRACE };
-                (HealthAction::Degrade(node, cause.clone()), first)
+            } else if let Some((cause, delay)) = self.suspects.get(&node) {
+                (HealthAction::Degrade(node, cause.clone()), now + *delay)
             } else {
                 continue;
             };
@@ -239,33 +263,42 @@ impl NodeHealth {
             }
         }
 
+        if !is_enabled || !image.supports(Capability::DegradedNodes) {
+            diagnosed.clear();
+        }
+        actions.extend(self.confirm(diagnosed, image, now));
+        actions
+    }
+
+    /// Returns an action for each diagnosis that is confirmed. Those that need a quorum check become the suspects.
+    fn confirm(
+        &mut self,
+        diagnosed: BTreeMap<NodeId, Degradation>,
+        image: &Image,
+        now: Duration,
+    ) -> Vec<HealthAction> {
         self.suspects.clear();
-        self.lossy_since
-            .retain(|node, _| matches!(diagnosed.get(node), Some(Degradation::PacketLoss { .. })));
+        let awaited = std::mem::take(&mut self.awaiting_reports);
+        let mut actions = Vec::new();
         for (node, cause) in diagnosed {
-            let is_confirmed = match cause {
-                Degradation::Unreliable { .. } => self.observations.has_just_returned(node, now),
-                // The reports of all nodes have arrived by then. An empty command would show nothing.
-                Degradation::PacketLoss { .. } => {
-                    now >= *self.lossy_since.entry(node).or_insert(now) + MIN_GRACE
-                        && self.can_others_take_over(node, image)
+            let has_majority =
+                image.has_healthy_majority_without(node, |it| self.observations.is_heard(it, now));
+            let is_confirmed = match Confirmation::of(&cause) {
+                Confirmation::QuorumCheck { delay } => {
+                    if has_majority {
+                        self.suspects.insert(node, (cause, delay));
+                    }
+                    continue;
                 }
-                _ => false,
+                Confirmation::AllReports => {
+                    let since = awaited.get(&node).copied().unwrap_or(now);
+                    self.awaiting_reports.insert(node, since);
+                    now >= since + MIN_GRACE && self.can_others_take_over(node, image)
+                }
+                Confirmation::Return => self.observations.has_just_returned(node, now),
             };
-            if !is_enabled
-                || !image.supports(Capability::DegradedNodes)
-                || !image
-                    .has_healthy_majority_without(node, |it| self.observations.is_heard(it, now))
-            {
-                continue;
-            }
-            if is_confirmed {
+            if is_confirmed && has_majority {
                 actions.push(HealthAction::Degrade(node, cause));
-            } else if matches!(
-                cause,
-                Degradation::SlowDisk { .. } | Degradation::BrokenLinks { .. }
-            ) {
-                self.suspects.insert(node, cause);
             }
         }
         actions
@@ -303,7 +336,7 @@ impl NodeHealth {
             // A leader without links may be the last member already. It then makes way for the ELR.
             let is_unreachable = matches!(
                 self.suspects.get(&node),
-                Some(Degradation::BrokenLinks { .. })
+                Some((Degradation::BrokenLinks { .. }, _))
             );
             own.any(|it| it.isr.iter().any(works) || (is_unreachable && it.elr.iter().any(works)))
         }

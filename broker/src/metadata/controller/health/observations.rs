@@ -1,6 +1,6 @@
 //! What the controller has heard from each node in its term, and the symptoms that follow from it.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use chronik_base::ids::{BrokerEpoch, NodeId};
@@ -31,10 +31,8 @@ pub(super) struct Observation {
     pub(super) disk: DiskState,
     pub(super) is_fenced: bool,
     syncs: Option<SyncReport>,
-    /// Each follower with its fault, and since when it has had any. `None` while the node starts.
-    links: Option<BTreeMap<NodeId, (LinkFault, Duration)>>,
-    /// Those of these followers for which an ISR has waited since.
-    once_awaited: BTreeSet<NodeId>,
+    /// By follower. `None` while the node starts.
+    links: Option<BTreeMap<NodeId, FailedLink>>,
     losses: PacketLosses,
     last_late: Option<Duration>,
     /// When its last delayed heartbeats have arrived, the newest first.
@@ -42,6 +40,15 @@ pub(super) struct Observation {
     /// When it has returned after it was fenced for its silence.
     outages: VecDeque<Duration>,
     is_absent: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct FailedLink {
+    fault: LinkFault,
+    /// Since when it has had any fault.
+    since: Duration,
+    /// Whether an ISR has waited for it since then.
+    was_awaited: bool,
 }
 
 #[derive(Debug)]
@@ -85,7 +92,6 @@ impl Observations {
             is_fenced: node.fenced,
             syncs: None,
             links: None,
-            once_awaited: BTreeSet::new(),
             losses: PacketLosses::new(),
             last_late: None,
             delays: VecDeque::new(),
@@ -105,17 +111,18 @@ impl Observations {
             known.outages.push_front(now);
         }
         let before = known.links.take().unwrap_or_default();
-        let since = |peer| before.get(peer).map_or(now, |it| it.1);
-        known.links = heartbeat.links.as_ref().map(|links| {
-            let links = links.faults.iter();
-            links
-                .map(|(peer, &fault)| (*peer, (fault, since(peer))))
-                .collect()
-        });
-        let links = known.links.iter().flatten();
-        let awaited = links
-            .filter(|(peer, it)| it.0 == LinkFault::Blocking || known.once_awaited.contains(peer));
-        known.once_awaited = awaited.map(|it| *it.0).collect();
+        let failed_link = |(&peer, &fault)| {
+            let before = before.get(&peer);
+            let link = FailedLink {
+                fault,
+                since: before.map_or(now, |it| it.since),
+                was_awaited: fault == LinkFault::Blocking
+                    || before.is_some_and(|it| it.was_awaited),
+            };
+            (peer, link)
+        };
+        let links = heartbeat.links.as_ref();
+        known.links = links.map(|it| it.faults.iter().map(failed_link).collect());
         known.losses = heartbeat
             .links
             .as_ref()
@@ -167,7 +174,7 @@ impl Observations {
     /// Whether any link to or from the node has failed lately.
     pub(super) fn has_failed_link(&self, node: NodeId) -> bool {
         let mut links = self.failed_links();
-        links.any(|(from, to, ..)| from == node || to == node)
+        links.any(|(from, to, _)| from == node || to == node)
     }
 
     pub(super) fn survey(&self, now: Duration) -> Survey {
@@ -186,7 +193,7 @@ impl Observations {
         };
         let nodes = self.nodes.iter();
         let mut survey: Survey = nodes.map(|(&id, it)| (id, symptoms(id, it))).collect();
-        for (from, to) in self.broken_links(now) {
+        for (from, to, _) in self.failed_links().filter(|it| self.is_broken(it.2, now)) {
             for (node, peer) in [(from, to), (to, from)] {
                 survey.entry(node).or_default().broken_links.insert(peer);
             }
@@ -209,18 +216,13 @@ impl Observations {
 
     /// For the status: the broken links, and those whose follower has left the ISRs too lately to count again.
     pub(super) fn shown_links(&self, now: Duration) -> impl Iterator<Item = (NodeId, NodeId)> {
-        let failed = self.failed_links().map(|(from, to, ..)| (from, to));
-        let once_awaited = failed.filter(|(from, to)| self.nodes[from].once_awaited.contains(to));
-        self.broken_links(now).chain(once_awaited)
+        self.failed_links()
+            .filter(move |(.., link)| link.was_awaited || self.is_broken(*link, now))
+            .map(|(from, to, _)| (from, to))
     }
 
-    /// The leader and the follower of each.
-    fn broken_links(&self, now: Duration) -> impl Iterator<Item = (NodeId, NodeId)> {
-        self.failed_links()
-            .filter_map(move |(from, to, fault, since)| {
-                let has_lasted = now.saturating_sub(since) >= self.unsteady_limit;
-                (fault == LinkFault::Blocking || has_lasted).then_some((from, to))
-            })
+    fn is_broken(&self, link: FailedLink, now: Duration) -> bool {
+        link.fault == LinkFault::Blocking || now.saturating_sub(link.since) >= self.unsteady_limit
     }
 
     fn is_punctual(&self, node: &Observation, now: Duration, memory: Duration) -> bool {
@@ -228,13 +230,13 @@ impl Observations {
             && (node.last_late).is_none_or(|at| now.saturating_sub(at) > memory)
     }
 
-    /// Between nodes that have started and are not fenced: the leader, the follower, the fault, and its beginning.
-    fn failed_links(&self) -> impl Iterator<Item = (NodeId, NodeId, LinkFault, Duration)> {
+    /// Between nodes that have started and are not fenced: the leader, the follower, and their link.
+    fn failed_links(&self) -> impl Iterator<Item = (NodeId, NodeId, FailedLink)> {
         let runs = |node| (self.get(node)).is_some_and(|it| !it.is_fenced && it.links.is_some());
         let links = self.active().flat_map(|(from, it)| {
             let links = it.links.iter().flatten();
-            links.map(move |(&to, &(fault, since))| (from, to, fault, since))
+            links.map(move |(&to, &link)| (from, to, link))
         });
-        links.filter(move |(from, to, ..)| from != to && runs(*to))
+        links.filter(move |(from, to, _)| from != to && runs(*to))
     }
 }

@@ -13,6 +13,7 @@ use chronik_base::io::clock::Clock;
 use chronik_base::io::disk::sim::{Damage, SimDisk};
 use chronik_base::record::batch::{BatchHeader, HEADER_BYTES};
 use chronik_base::record::records::Records;
+use chronik_base::timeouts::TimeoutScale;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -233,7 +234,13 @@ impl Cluster {
             min_insync: AtomicUsize::new(1),
         });
         let id = NodeId::new(at as i32);
-        let manager = ReplicaManager::new(id, epoch, only_dir(&logs), settings);
+        let manager = ReplicaManager::new(
+            id,
+            epoch,
+            only_dir(&logs),
+            settings,
+            TimeoutScale::default(),
+        );
         manager.expect_repairs();
         manager.apply(&self.plane.image()).expect("applied");
         self.network.nodes.lock().insert(id, manager.clone());
