@@ -114,9 +114,9 @@ async fn hand_over_while_degraded(raft: &RaftNode) {
             attempts = u32::saturating_add(attempts, 1);
             tokio::time::sleep(HAND_OVER_BACKOFF.after(attempts)).await;
         }
-        if raft.leadership().borrow().is_none() {
+        tokio::time::sleep(HAND_OVER_INTERVAL).await;
+        if raft.leadership().borrow().is_none() || !raft.image().is_degraded(raft.node()) {
             attempts = 0;
         }
-        tokio::time::sleep(HAND_OVER_INTERVAL).await;
     }
 }
