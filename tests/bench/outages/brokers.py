@@ -11,7 +11,7 @@ from functools import partial
 from http.client import HTTPConnection
 from pathlib import Path
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 from harness import CHRONIK, HERE, KAFKA, TIMEOUT_SECONDS, run, wait_until
@@ -26,6 +26,7 @@ HTTP_OFFSET, GRPC_OFFSET, WAL_OFFSET = 50, 60, 70
 # A topic with a size limit needs this setting, or a flood fills the disk.
 FREQUENT_RETENTION = "log.retention.check.interval.ms=2000"
 VOLUME = HERE / "../disk/volume"
+LAST_KEY = "last"
 FIND_COORDINATOR = 10
 COORDINATOR_ERRORS = (
     KafkaError.NOT_COORDINATOR,
@@ -128,8 +129,18 @@ class Brokers:
         raise RuntimeError(f"nodes {coordinators} coordinate no group")
 
     def read_keys(self, topic: str, partition_count: int) -> set[str]:
-        """The keys of all records, as a new consumer gets them."""
-        consumer = Consumer({"bootstrap.servers": BOOTSTRAP, "group.id": "check", "enable.partition.eof": True})
+        """The keys of all records, as a new consumer gets them.
+
+        It reads up to a new record in each partition, because a former leader may still report its own end.
+        """
+        producer = Producer({"bootstrap.servers": BOOTSTRAP, "acks": "all", "log_level": 0})
+        errors: list[KafkaError | None] = []
+        for partition in range(partition_count):
+            producer.produce(topic, key=LAST_KEY, partition=partition, on_delivery=lambda it, _: errors.append(it))
+        if producer.flush(TIMEOUT_SECONDS) or any(errors):
+            raise RuntimeError(f"{topic} can't be written after the fault: {errors}")
+        # Otherwise it would go back silently if a new leader lacks records that it has read.
+        consumer = Consumer({"bootstrap.servers": BOOTSTRAP, "group.id": "check", "auto.offset.reset": "error"})
         with contextlib.closing(consumer):
             consumer.assign([TopicPartition(topic, it, OFFSET_BEGINNING) for it in range(partition_count)])
             keys: set[str] = set()
@@ -137,12 +148,12 @@ class Brokers:
             while len(ended) < partition_count:
                 if (message := consumer.poll(TIMEOUT_SECONDS)) is None:
                     raise TimeoutError(f"the end of {topic} can't be read")
-                if (error := message.error()) is None:
-                    keys.add((message.key() or b"").decode())
-                elif error.code() == KafkaError._PARTITION_EOF:
+                if error := message.error():
+                    raise KafkaException(error)
+                if (key := (message.key() or b"").decode()) == LAST_KEY:
                     ended.add(message.partition())
                 else:
-                    raise KafkaException(error)
+                    keys.add(key)
             return keys
 
 
