@@ -225,6 +225,11 @@ mod tests {
     }
 
     #[test]
+    fn a_replica_compares_its_log_although_a_second_copy_lacks_the_file_that_demands_it() {
+        assert_holds(85_800_312, Scenario::with_accidents);
+    }
+
+    #[test]
     fn a_leftover_that_displaces_segments_is_found() {
         let bug = PlantedBug::LeftoverEndsLog;
         assert_found_by_pinned_seeds(&[bug], Scenario::with_accidents, &[FINDING_SEED]);

@@ -14,7 +14,7 @@ pub(super) enum FormatFeature {
     CheckpointCopy,
     /// A checkpoint says where it may lack segments, so that any other file is known as a leftover.
     UnlistedSegments,
-    /// The seal has a checksum of the segments' names and lengths.
+    /// The seal has a checksum of the segments' names and lengths, and says whether the logs were verified.
     SealedSegments,
 }
 

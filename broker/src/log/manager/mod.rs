@@ -124,8 +124,11 @@ impl LogManager {
             .exists(&in_capitals)
             .map_err(LogError::io("looking for", &in_capitals))?;
         let path = data_dir.join(CHECKPOINT_FILE);
-        let (loaded, checkpoint_status) =
-            seal::load_checkpoint(&*disk, &path, &root, clean_shutdown)?;
+        let seal::LoadedCheckpoint {
+            checkpoint: loaded,
+            status: checkpoint_status,
+            were_ends_verified,
+        } = seal::load_checkpoint(&*disk, &path, &root, clean_shutdown)?;
         let copy_path = super::checkpoint::copy_path(&path);
         let has_copy = disk
             .exists(&copy_path)
@@ -176,7 +179,10 @@ impl LogManager {
                 || checkpoint_status == CheckpointStatus::Missing,
         };
         let stored_end_state = lost_logs::stored_end_state(&context, &root)?;
-        *context.end_state.lock() = if checkpoint_status == CheckpointStatus::CleanShutdown {
+        // The formats with a copy of the checkpoint have a seal too, so then it is lost.
+        let has_clean_ends = checkpoint_status == CheckpointStatus::CleanShutdown
+            && were_ends_verified.unwrap_or(!has_copy);
+        *context.end_state.lock() = if has_clean_ends {
             stored_end_state
         } else {
             stored_end_state.max(EndState::Unverified)

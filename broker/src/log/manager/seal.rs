@@ -1,6 +1,8 @@
 //! The seal tells the checkpoint of a clean shutdown from an older copy. With such a copy, recovery
 //! would take the work of retention and compaction for damage. The logs' files can't tell, because a
 //! damaged log may keep its old start on purpose.
+//!
+//! It also repeats that logs are not verified, which would otherwise be forgotten if one file went missing.
 
 use std::io;
 use std::path::Path;
@@ -16,12 +18,14 @@ use crate::log::codec::{Reader, Writer};
 use crate::log::error::LogError;
 use crate::log::files;
 use crate::log::format::FormatFeature;
+use crate::log::health::EndState;
 use crate::log::recovery::CheckpointStatus;
 
 /// Beside the checkpoint file.
 const SEAL_FILE: &str = "log-checkpoint-seal";
 const FIRST_VERSION: u32 = 1;
 const VERSION_WITH_SEGMENTS: u32 = 2;
+const UNVERIFIED_MARK: [u8; 1] = [1];
 const MAX_FILE_BYTES: u64 = 4096;
 
 /// What a clean shutdown has left.
@@ -31,6 +35,15 @@ struct Seal {
     checkpoint: u64,
     /// That of the segments' names and lengths, from format 6 on.
     segments: Option<u64>,
+    /// Whether a log had yet to be compared with other replicas. Recorded with `segments`.
+    has_unverified_ends: bool,
+}
+
+pub(super) struct LoadedCheckpoint {
+    pub(super) checkpoint: Checkpoint,
+    pub(super) status: CheckpointStatus,
+    /// Whether the logs were verified at the shutdown. `None` without a seal.
+    pub(super) were_ends_verified: Option<bool>,
 }
 
 /// Not CRC-32C, which is the same for all files that end with their own.
@@ -56,6 +69,9 @@ impl Seal {
         for field in [self.checkpoint].into_iter().chain(self.segments) {
             writer.raw(field.to_le_bytes());
         }
+        if self.segments.is_some() && self.has_unverified_ends {
+            writer.raw(UNVERIFIED_MARK);
+        }
         writer.finish()
     }
 
@@ -67,6 +83,7 @@ impl Seal {
             Some(Self {
                 checkpoint: u64::from_le_bytes(reader.raw()?),
                 segments: reader.raw().map(u64::from_le_bytes),
+                has_unverified_ends: reader.raw() == Some(UNVERIFIED_MARK),
             })
         }))
     }
@@ -115,11 +132,16 @@ pub(super) fn load_checkpoint(
     path: &Path,
     root: &Path,
     clean_shutdown: bool,
-) -> Result<(Checkpoint, CheckpointStatus), LogError> {
+) -> Result<LoadedCheckpoint, LogError> {
     let mut seal = None;
     if clean_shutdown {
         seal = Seal::read(disk, path).map_err(LogError::io("reading the seal of", path))?;
     }
+    let loaded_as = |checkpoint, status| LoadedCheckpoint {
+        checkpoint,
+        status,
+        were_ends_verified: seal.map(|it| !it.has_unverified_ends),
+    };
     let (copy_path, mut outdated) = (checkpoint::copy_path(path), Vec::new());
     for path in [path, &copy_path] {
         let loaded = checkpoint::load(disk, path).map_err(LogError::io("reading", path))?;
@@ -131,7 +153,7 @@ pub(super) fn load_checkpoint(
             } else {
                 CheckpointStatus::Valid
             };
-            return Ok((checkpoint, status));
+            return Ok(loaded_as(checkpoint, status));
         }
         tracing::warn!(path = %path.display(), "the log checkpoint is not that of the last shutdown");
         outdated.push((path, checkpoint));
@@ -139,10 +161,13 @@ pub(super) fn load_checkpoint(
     if let Some(seal) = seal.filter(|_| !outdated.is_empty())
         && seal.has_other_segments(disk, root)?
     {
-        return Ok((outdated.swap_remove(0).1, CheckpointStatus::Valid));
+        return Ok(loaded_as(
+            outdated.swap_remove(0).1,
+            CheckpointStatus::Valid,
+        ));
     }
     remove_outdated(disk, &outdated)?;
-    Ok((Checkpoint::new(), CheckpointStatus::Missing))
+    Ok(loaded_as(Checkpoint::new(), CheckpointStatus::Missing))
 }
 
 fn remove_outdated(disk: &dyn Disk, outdated: &[(&Path, Checkpoint)]) -> Result<(), LogError> {
@@ -170,6 +195,7 @@ impl LogManager {
             let seal = Seal {
                 checkpoint: checksum(&checkpoint::encode(&logs)),
                 segments: has_segments.then(|| checksum_of_segments(segments)),
+                has_unverified_ends: *self.stored_end_state.lock() != EndState::Verified,
             };
             let written = files::replace_file(disk, &path, &seal.encode());
             match written.map_err(LogError::io("writing", &path)) {

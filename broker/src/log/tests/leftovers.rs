@@ -288,6 +288,39 @@ fn what_nothing_explains_is_reported_and_never_deleted() {
 }
 
 #[test]
+fn logs_stay_unverified_although_a_copy_lacks_the_files_that_say_so() {
+    for (has_crashed, missing, expected) in [
+        (false, &[][..], EndState::Verified),
+        (true, &[], EndState::Unverified),
+        (true, &["unverified-logs"], EndState::Unverified),
+        (true, &["log-checkpoint-seal"], EndState::Unverified),
+        (
+            true,
+            &["unverified-logs", "log-checkpoint-seal"],
+            EndState::Unverified,
+        ),
+    ] {
+        let (mut node, log) = start();
+        put(&node, &log, 0, Some(b"v"));
+        if has_crashed {
+            node = node.crash(1);
+            node.use_format(6);
+        } else {
+            log.set_end_state(EndState::Verified);
+            node.manager
+                .finish_start(&std::collections::BTreeSet::new());
+        }
+        let disk = stop(&node, true);
+        for name in missing {
+            disk.remove_file(&Path::new("data").join(name))
+                .expect("there");
+        }
+        let node = Node::try_start(disk, true).expect("starts");
+        assert_eq!(node.log(config()).end_state(), expected, "{missing:?}");
+    }
+}
+
+#[test]
 fn a_truncation_needs_a_reason_that_holds_and_keeps_what_may_be_the_last_copy() {
     let (node, log) = start();
     for key in 0..20 {
