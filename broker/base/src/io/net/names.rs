@@ -1,7 +1,8 @@
 //! Resolves the names of peers, so that slow or dead DNS does not delay connections to known addresses.
 //!
 //! Each call starts a lookup, because a peer that restarts may have a new address. The lookup has a thread of
-//! its own and outlives the caller's timeout, so that a later call gets its result.
+//! its own and outlives the caller's timeout, so that a later call gets its result. All ports of a host share the
+//! result, so a node's first replication link uses the address that its Raft connection has found.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,7 +25,7 @@ type Lookup = dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync;
 /// The result of a lookup, for all calls that wait for it.
 type Found = Result<Vec<SocketAddr>, Arc<io::Error>>;
 
-/// The last addresses of each name, and the lookups that are running.
+/// The last addresses of each host, and the lookups that are running.
 pub(super) struct Resolver {
     lookup: Box<Lookup>,
     patience: Duration,
@@ -61,6 +62,18 @@ impl Resolver {
         if let Ok(address) = address.parse() {
             return Ok(vec![address]);
         }
+        let port = split(address).1.parse().map_err(|_| {
+            io::Error::new(io::ErrorKind::InvalidInput, "the address has no valid port")
+        })?;
+        let mut found = self.resolve_host(address).await?;
+        for address in &mut found {
+            address.set_port(port);
+        }
+        Ok(found)
+    }
+
+    /// The ports in the result may be those of another call.
+    async fn resolve_host(self: &Arc<Self>, address: &str) -> io::Result<Vec<SocketAddr>> {
         let (mut running, known, patience) = self.look_up(address)?;
         let found = async {
             let found = running.wait_for(Option::is_some).await.ok()?;
@@ -80,15 +93,15 @@ impl Resolver {
         self: &Arc<Self>,
         address: &str,
     ) -> io::Result<(watch::Receiver<Option<Found>>, Vec<SocketAddr>, Duration)> {
-        let mut names = self.names.lock();
-        if names.len() >= MAX_NAMES && !names.contains_key(address) {
+        let (host, mut names) = (split(address).0, self.names.lock());
+        if names.len() >= MAX_NAMES && !names.contains_key(host) {
             let idle = names.iter().filter(|(_, it)| it.running.is_none());
             let (oldest, _) = (idle.min_by_key(|(_, it)| it.started_at))
                 .ok_or_else(|| io::Error::other("too many DNS lookups are running"))?;
             let oldest = oldest.clone();
             names.remove(&oldest);
         }
-        let name = names.entry(address.to_owned()).or_insert_with(|| Name {
+        let name = names.entry(host.to_owned()).or_insert_with(|| Name {
             addresses: Vec::new(),
             running: None,
             started_at: Instant::now(),
@@ -119,7 +132,9 @@ impl Resolver {
 
     fn remember(&self, address: &str, found: &Found) {
         let mut names = self.names.lock();
-        let name = names.get_mut(address).expect("it stays during a lookup");
+        let name = names
+            .get_mut(split(address).0)
+            .expect("it stays during a lookup");
         name.running = None;
         let duration = name.started_at.elapsed();
         let was_slow = std::mem::replace(&mut name.duration, duration) >= SLOW_LOOKUP;
@@ -144,6 +159,11 @@ impl Resolver {
             tracing::info!(address, %why, "a DNS lookup has failed; connections use the last known address");
         }
     }
+}
+
+/// The host and the port.
+fn split(address: &str) -> (&str, &str) {
+    address.rsplit_once(':').unwrap_or((address, ""))
 }
 
 #[cfg(test)]
@@ -174,7 +194,7 @@ mod tests {
 
     /// Answers the running lookup, and waits for its end.
     async fn finish_lookup(resolver: &Resolver, answers: &mpsc::Sender<Option<u8>>, host: u8) {
-        let running = resolver.names.lock()[NAME].running.clone();
+        let running = resolver.names.lock()["node"].running.clone();
         let mut running = running.expect("a lookup is running");
         answers.send(Some(host)).unwrap();
         running.wait_for(Option::is_some).await.unwrap();
@@ -206,6 +226,15 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn another_port_of_a_known_host_does_not_wait_for_a_lookup() {
+        let (resolver, answers) = scripted(Duration::ZERO);
+        answers.send(Some(7)).unwrap();
+        resolver.resolve(NAME).await.unwrap();
+        let found = timeout(Duration::from_secs(10), resolver.resolve("node:2")).await;
+        assert_eq!(found.unwrap().unwrap(), ["127.0.0.7:2".parse().unwrap()]);
+    }
+
+    #[tokio::test]
     async fn an_ip_address_needs_no_lookup_and_the_names_are_limited() {
         let (resolver, answers) = scripted(FOR_EVER);
         assert_eq!(resolver.resolve("127.0.0.9:1").await.unwrap(), address(9));
@@ -214,6 +243,6 @@ mod tests {
             resolver.resolve(&format!("n{number}:1")).await.unwrap();
         }
         let names = resolver.names.lock();
-        assert!(names.len() == MAX_NAMES && !names.contains_key("n0:1"));
+        assert!(names.len() == MAX_NAMES && !names.contains_key("n0"));
     }
 }
