@@ -61,12 +61,12 @@ check-macos: ## type-check the broker and the kubectl plugin for macOS; needs `r
 fuzz: ## every fuzz target for FUZZ_SECONDS (default 60) from its seeds; needs clang
 	broker/fuzz/run $(FUZZ_SECONDS)
 
-bench: ## side by side with Apache Kafka, or with BASELINE=path/to/chronik; QUICK=1: a few cases; GOALS=1: beside both; BACKUP=1: backups instead; ONLY=regex, ROUNDS=N; needs Go, and for Kafka a JDK and Maven
+bench: ## side by side with Apache Kafka, or with BASELINE=path/to/chronik; QUICK=1: a few cases; STEADY=1: latency for a minute; GOALS=1: beside both; BACKUP=1: backups instead; ONLY=regex, ROUNDS=N; needs Go, and for Kafka a JDK and Maven
 	$(if $(CHRONIK_BIN),,$(CARGO) build --profile bench -j$(JOBS) -p chronik-broker)
 ifdef BACKUP
 	tests/bench/backup.py
 else
-	tests/bench/run $(if $(BASELINE),--baseline '$(BASELINE)') $(if $(QUICK),-quick) $(if $(ONLY),-only '$(ONLY)') \
+	tests/bench/run $(if $(BASELINE),--baseline '$(BASELINE)') $(if $(QUICK),-quick) $(if $(STEADY),-steady) $(if $(ONLY),-only '$(ONLY)') \
 		$(if $(ROUNDS),-rounds $(ROUNDS)) $(if $(PORT),-port $(PORT)) $(if $(GOALS),-goals) $(if $(KAFKA),-kafka '$(KAFKA)')
 endif
 

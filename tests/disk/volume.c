@@ -5,6 +5,7 @@
 //   IMAGE.slow  every request takes as many more milliseconds as the file has bytes
 //   IMAGE.off   every request fails, also those that were waiting
 //   IMAGE.bad   the byte at the position that is this file's length can't be read, until it is written again
+#define _GNU_SOURCE
 #define FUSE_USE_VERSION 31
 #include <errno.h>
 #include <fcntl.h>
@@ -74,6 +75,14 @@ static int write_disk(const char *path, const char *data, size_t bytes, off_t at
   return n < 0 ? -errno : n;
 }
 
+// A discard releases the memory of its blocks.
+static int discard(const char *path, int mode, off_t at, off_t bytes, struct fuse_file_info *file) {
+  if (mode != (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE)) return -EOPNOTSUPP;
+  if (!delay(0)) return -EIO;
+  if (includes_bad_byte(bytes, at)) unlink(bad);
+  return fallocate(image, mode, at, bytes) ? -errno : 0;
+}
+
 // Such volumes have no volatile cache, so a flush has nothing to do.
 static int flush_disk(const char *path, int data_only, struct fuse_file_info *file) { return 0; }
 
@@ -96,7 +105,8 @@ int main(int argc, char **argv) {
   snprintf(bad, sizeof bad, "%s.bad", argv[1]);
   latency = atof(argv[3]) / 1e6, bytes_per_second = atof(argv[4]) * 1e6, iops = atof(argv[5]);
   static const struct fuse_operations operations = {.getattr = get_attributes, .open = open_disk, .read = read_disk,
-                                                    .write = write_disk, .fsync = flush_disk, .init = start};
+                                                    .write = write_disk, .fsync = flush_disk, .fallocate = discard,
+                                                    .init = start};
   char *arguments[] = {argv[0], argv[2], "-o", "max_threads=64,max_idle_threads=64"};
   return fuse_main(4, arguments, &operations, NULL);
 }

@@ -3,9 +3,9 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 )
 
 // goal is a limit for a metric of the tested binary, or for its ratio to another side or to another case.
@@ -13,6 +13,7 @@ type goal struct {
 	metric          metric
 	against         role
 	againstCase     string
+	againstMetric   metric  // of the other case, if it is not the same
 	atLeast, atMost float64 // only one of them is set
 }
 
@@ -24,7 +25,7 @@ var (
 func goalsTable(rows []*row) string {
 	text := tableHead("case", "goal", "measured", "met")
 	for _, c := range matrix {
-		if c.once || c.repeatsForKafka || !onlyFilter.MatchString(c.title()) {
+		if c.once || c.repeatsForKafka && c.goals == nil || !c.isSelected() {
 			continue
 		}
 		goals := c.goals
@@ -45,25 +46,28 @@ func (g goal) String() string {
 		text = fmt.Sprintf("%s at most %g", g.metric, g.atMost)
 	}
 	if other := string(g.against) + g.againstCase; other != "" {
-		text += " × " + strings.TrimSpace(strings.Split(other, ":")[0])
+		if g.againstMetric != "" {
+			other = fmt.Sprintf("%s of %s", g.againstMetric, other)
+		}
+		text += " × " + other
 	}
 	return text
 }
 
 func (g goal) judge(title string, rows []*row) (measured, met string) {
-	values := func(title string, side role) []float64 {
+	values := func(title string, m metric, side role) []float64 {
 		if i := slices.IndexFunc(rows, func(r *row) bool { return r.title == title }); i >= 0 {
-			return rows[i].values[g.metric][side]
+			return rows[i].values[m][side]
 		}
 		return nil
 	}
-	own := values(title, tested)
+	own := values(title, g.metric, tested)
 	switch {
 	case g.against != "":
-		other := values(title, g.against)
+		other := values(title, g.metric, g.against)
 		own, measured = ratios(own, other), ratio(own, other)
 	case g.againstCase != "":
-		other := values(g.againstCase, tested)
+		other := values(g.againstCase, cmp.Or(g.againstMetric, g.metric), tested)
 		own, measured = ratios(own, other), ratio(own, other)
 	default:
 		measured = cell(own)

@@ -89,7 +89,7 @@ func runCase(c scenario) *row {
 		for turn := range c.sides {
 			// Each round begins with another side, so none is always the first.
 			s := c.sides[(turn+round)%len(c.sides)]
-			runs[s] = append(runs[s], s.steadyRun(c))
+			runs[s] = append(runs[s], s.measuredRun(c))
 		}
 	}
 	if c.toDevice {
@@ -108,8 +108,8 @@ func runCase(c scenario) *row {
 	return r
 }
 
-// steadyRun repeats a run during which a node has created journal files: it does that only once in its life.
-func (s *side) steadyRun(c scenario) result {
+// measuredRun repeats a run during which a node has created journal files: it does that only once in its life.
+func (s *side) measuredRun(c scenario) result {
 	written := s.written()
 	for {
 		before := s.journalBytes()
@@ -130,18 +130,24 @@ func (s *side) run(c scenario) (r result) {
 		s.evict()
 	}
 	if len(s.volumes) > 0 {
-		check(checkMemory())
+		check(checkMemory(c.steadyBytes()))
+	}
+	if c.setup.steady {
+		s.createSteadyTopic(c)
 	}
 	r.writtenBefore = s.written()
-	if s.role == kafka {
-		threads := threadStats(s.pids)
-		defer func() { r.jitPercent = compilerPercent(threads, threadStats(s.pids)) }()
-	}
+	threads := threadStats(s.pids)
 	r.line = s.bench(c.runArgs()...)
+	if s.role == kafka {
+		r.jitPercent = compilerPercent(threads, threadStats(s.pids))
+	}
 	start := time.Now()
 	s.sync()
 	r.syncSeconds = time.Since(start).Seconds()
 	check(json.Unmarshal(r.line, &r))
+	if c.setup.steady {
+		s.deleteSteadyTopic()
+	}
 	return r
 }
 

@@ -23,12 +23,12 @@ func checkVolumes() error {
 	if reason, err := script(*volumeScript, "check").CombinedOutput(); err != nil {
 		return fmt.Errorf("%s (%w)", strings.TrimSpace(string(reason)), err)
 	}
-	return checkMemory()
+	return checkMemory(0)
 }
 
-// checkMemory fails before the volumes' images, which are in memory and only grow, exhaust it.
-func checkMemory() error {
-	const needed = 2 << 30
+// checkMemory fails before the volumes' images, which are in memory, exhaust it.
+func checkMemory(bytesToWrite uint64) error {
+	needed := 2<<30 + bytesToWrite
 	info, err := os.ReadFile("/proc/meminfo")
 	if err != nil {
 		return err
@@ -43,7 +43,7 @@ func checkMemory() error {
 		return err
 	}
 	if min(kib<<10, uint64(shm.Bavail)*uint64(shm.Bsize)) < needed {
-		return errors.New("less than 2 GiB of memory or /dev/shm is left for the volumes")
+		return fmt.Errorf("less than %.1f GiB of memory or /dev/shm is left for the volumes", float64(needed)/(1<<30))
 	}
 	return nil
 }
@@ -57,6 +57,12 @@ func newVolume(path string, mbPerSecond int) volume {
 	_, err := output(script(*volumeScript, "up", path, "--size", "16G", "--mbps", strconv.Itoa(mbPerSecond)))
 	check(err)
 	return volume(path)
+}
+
+// trim releases the memory that holds the blocks of deleted files.
+func (v volume) trim() {
+	_, err := output(script(*volumeScript, "trim", string(v)))
+	check(err)
 }
 
 // written returns the bytes that the device has written.

@@ -69,6 +69,9 @@ func (s *side) warmUpSetup(k setup) {
 		load(args)
 	}
 	warmUp(k.name, s.pids, k.warmUpSeconds(), func() { load(repeated) })
+	if k.steady {
+		s.deleteSteadyTopic()
+	}
 	s.sync()
 }
 

@@ -1,0 +1,147 @@
+// The cases of -steady. Each run lasts a minute, so that it meets many checkpoints.
+
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+var (
+	steadyVolume  = setup{name: "steady on a volume", nodes: 1, volumes: 1, mbPerSecond: 125, applications: true, steady: true}
+	steadyFlushed = setup{
+		name: "steady on a volume, fsync before ack", nodes: 1, volumes: 1, mbPerSecond: 125, applications: true,
+		steady: true, fsync: true,
+	}
+	steadyVolumes = setup{
+		name: "steady on 3 nodes with a volume each", nodes: 3, volumes: 1, mbPerSecond: 125, applications: true,
+		steady: true,
+	}
+	steadyLocal = setup{name: "steady on the local disk", nodes: 1, applications: true, steady: true}
+)
+
+const (
+	// steadyTopic is deleted after each run, because the images of the volumes are in memory.
+	steadyTopic = "steady"
+	steadyLoad  = "roundtrip --producers 4 --linger-ms 5 --acks all --size 1024 --keyed --groups 1"
+	// On so few partitions, each segment is written in large pieces. That is the latency to aim at.
+	fewPartitions = 12
+	deletionLimit = 3 * time.Minute
+)
+
+var steadyCases = slices.Concat(
+	flatLatencyCases(steadyVolume, 10, 100, 1000),
+	flatLatencyCases(steadyVolume, 30, 100, 1000),
+	flatLatencyCases(steadyVolumes, 10, 100, 1000),
+	[]scenario{
+		steadyApplications(steadyVolume, "flood", 0, goal{metric: rate, atLeast: float64(recordsPerSecond(100))}),
+		steadyApplications(steadyLocal, "8000/s", 8000, goal{metric: p99, against: kafka, atMost: 1}),
+		flushedCase(10, 100),
+		flushedCase(30, 100),
+	},
+)
+
+func recordsPerSecond(mbPerSecond int) int { return mbPerSecond * 1e6 / bulkBytes }
+
+func steadyCase(k setup, mbPerSecond, partitions int) scenario {
+	return scenario{
+		name: fmt.Sprintf("%d MB/s, %d partitions", mbPerSecond, partitions), setup: k,
+		partitions: partitions, mbPerSecond: mbPerSecond,
+		args: fmt.Sprintf("%s --rate %d", steadyLoad, recordsPerSecond(mbPerSecond)) + timed, besideKafka: true,
+		goals: []goal{{metric: p99, against: kafka, atMost: 1}, {metric: p999, against: kafka, atMost: 1}},
+	}
+}
+
+// flatLatencyCases compares each number of partitions with the same load on few.
+func flatLatencyCases(k setup, mbPerSecond int, partitionCounts ...int) []scenario {
+	few := steadyCase(k, mbPerSecond, fewPartitions)
+	cases := []scenario{few}
+	for _, partitions := range partitionCounts {
+		c := steadyCase(k, mbPerSecond, partitions)
+		c.goals = append(c.goals,
+			goal{metric: p99, againstCase: few.title(), atMost: 2},
+			goal{metric: p999, againstCase: few.title(), againstMetric: p99, atMost: 4},
+		)
+		cases = append(cases, c)
+	}
+	return cases
+}
+
+// flushedCase is the comparison at equal durability.
+func flushedCase(mbPerSecond, partitions int) scenario {
+	c := steadyCase(steadyFlushed, mbPerSecond, partitions)
+	c.repeatsForKafka = true
+	return c
+}
+
+func steadyApplications(k setup, load string, recordsPerSecond int, g goal) scenario {
+	return scenario{
+		name: "applications, " + load, setup: k, partitions: warmUpPartitions, besideKafka: true, goals: []goal{g},
+		args: fmt.Sprintf("%s --rate %d --groups 1", application, recordsPerSecond) + timed,
+	}
+}
+
+// steadyBytes is what a run of a steady case adds to the images of the volumes.
+func (c scenario) steadyBytes() uint64 {
+	if !c.setup.steady {
+		return 0
+	}
+	return uint64(float64(c.setup.nodes*cmp.Or(c.mbPerSecond, c.setup.mbPerSecond)) * 1e6 * (*warmup + *seconds))
+}
+
+// createSteadyTopic also appends to each partition, so that the run does not pay for the creation of its files.
+func (s *side) createSteadyTopic(c scenario) {
+	s.bench("produce", "--spread", "--topic", steadyTopic, "--rf", c.setup.rf(),
+		"--partitions", strconv.Itoa(c.partitions), "--count", strconv.Itoa(4*c.partitions))
+	s.sync()
+}
+
+// deleteSteadyTopic returns when its files are gone, and the volumes have released their memory.
+func (s *side) deleteSteadyTopic() {
+	s.bench("delete", "--topic", steadyTopic)
+	for deadline := time.Now().Add(deletionLimit); ; time.Sleep(200 * time.Millisecond) {
+		failIfInterrupted()
+		path, err := findSegment(slices.Concat(s.dataDirs...), steadyTopic)
+		check(err)
+		if path == "" {
+			break
+		}
+		if time.Now().After(deadline) {
+			fail("%s is still there %v after the deletion of its topic", path, deletionLimit)
+		}
+	}
+	s.sync()
+	for _, v := range s.volumes {
+		v.trim()
+	}
+}
+
+// findSegment returns the path of any segment of the topic, in Chronik's or Kafka's layout, or "".
+func findSegment(dataDirs []string, topic string) (found string, err error) {
+	for _, dir := range dataDirs {
+		err = filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+			below := strings.TrimPrefix(strings.TrimPrefix(path, dir), "/wal")
+			isOfTopic := strings.HasPrefix(below, "/"+topic+"/") || strings.HasPrefix(below, "/"+topic+"-")
+			if isOfTopic && strings.Contains(filepath.Base(path), ".log") {
+				found = path
+				return fs.SkipAll
+			}
+			// The brokers delete files meanwhile.
+			if errors.Is(err, fs.ErrNotExist) {
+				return nil
+			}
+			return err
+		})
+		if found != "" || err != nil {
+			break
+		}
+	}
+	return found, err
+}
