@@ -54,7 +54,11 @@ class Application:
         self.sent: list[Event] = []
         with open(self.output, "w") as output, open(folder / f"{name}.log", "w") as log:
             command = [*PROGRAMS[library], *arguments]
-            self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=output, stderr=log, bufsize=0)
+            # Java logs its timeouts and disconnections only at this level.
+            env = {"JAVA_LOG": "info", **os.environ}
+            self.process = subprocess.Popen(
+                command, stdin=subprocess.PIPE, stdout=output, stderr=log, bufsize=0, env=env
+            )
         self.stopping = threading.Event()
         self.feeder = threading.Thread(target=self.feed, daemon=True)
         self.feeder.start()
