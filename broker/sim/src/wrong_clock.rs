@@ -227,6 +227,11 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_new_node_accepts_records_although_its_clock_goes_back_before_the_first_comparison() {
+        assert_holds(85_901_603, Scenario::from_seed);
+    }
+
     /// Begins with a seed that has found the bug before. It must hold without the bug.
     fn assert_found(bug: PlantedBug, scenario: fn(u64) -> Scenario, first_seed: u64) {
         let seeds = seeds(scenario).skip_while(|seed| *seed < first_seed);

@@ -52,19 +52,19 @@ struct Step {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct KnownTime {
     state: ClockState,
-    /// See [`Reading::origin_of`]. `None` if the node has never known the time.
-    origin_ms: Option<i64>,
+    /// See [`Reading::origin_of`].
+    origin_ms: i64,
     /// Since when there has been no second clock, by the monotonic one.
     alone_since_ms: Option<i64>,
     step: Option<Step>,
 }
 
 impl KnownTime {
-    /// `last_known_ms` is from the node's last run.
+    /// `last_known_ms` is from the node's last run. A new node has nothing better than the time of its start.
     pub(super) fn at_start(last_known_ms: Option<i64>, now: Reading) -> Self {
         Self {
             state: ClockState::Unconfirmed,
-            origin_ms: last_known_ms.map(|ms| now.origin_of(ms)),
+            origin_ms: now.origin_of(last_known_ms.unwrap_or(now.system_ms)),
             alone_since_ms: None,
             step: None,
         }
@@ -75,7 +75,7 @@ impl KnownTime {
     }
 
     fn known_ms(&self, now: Reading) -> i64 {
-        (self.origin_ms).map_or(now.system_ms, |ms| ms.saturating_add(now.monotonic_ms))
+        self.origin_ms.saturating_add(now.monotonic_ms)
     }
 
     /// How far the system's clock is ahead of the known time.
@@ -106,7 +106,7 @@ impl KnownTime {
         match consensus {
             ClockConsensus::Majority(time_ms) => {
                 let agrees = time_ms.abs_diff(now.system_ms) <= MAX_CLOCK_ERROR_MS;
-                self.origin_ms = Some(now.origin_of(time_ms));
+                self.origin_ms = now.origin_of(time_ms);
                 self.state = if agrees {
                     ClockState::Trusted
                 } else {
@@ -137,7 +137,7 @@ impl KnownTime {
         });
         let has_lasted = now.monotonic_ms - step.since_ms >= STEP_DOUBT_MS;
         if error_ms.unsigned_abs() <= MAX_CLOCK_ERROR_MS || is_stop || has_lasted {
-            (self.state, self.origin_ms, self.step) = (ClockState::Trusted, Some(origin_ms), None);
+            (self.state, self.origin_ms, self.step) = (ClockState::Trusted, origin_ms, None);
         } else {
             (self.state, self.step) = (ClockState::Stepped, Some(step));
         }
@@ -182,6 +182,13 @@ mod tests {
             let expected = (ClockState::Trusted, Some(error.min(0)), error.max(0));
             assert_eq!(errors(&confirmed(), at(100, error)), expected);
         }
+    }
+
+    #[test]
+    fn a_step_stamps_nothing_old_before_the_first_comparison() {
+        let time = KnownTime::at_start(None, at(0, 0));
+        let expected = (ClockState::Unconfirmed, None, 0);
+        assert_eq!(errors(&time, at(150, -2 * HOUR)), expected);
     }
 
     #[test]
