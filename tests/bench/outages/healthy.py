@@ -12,6 +12,7 @@ import sys
 import time
 from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
+from functools import partial
 
 from harness import run, tool
 
@@ -71,14 +72,22 @@ def roll(brokers: Brokers, _node: int) -> None:
             brokers.wait_until_in_sync("many")
 
 
-def busy_cores(brokers: Brokers, node: int) -> None:
+def busy_cores(brokers: Brokers, node: int, niceness: int = 0) -> None:
     with contextlib.ExitStack() as stack:
         for _ in range(4 * len(os.sched_getaffinity(0))):
-            stack.enter_context(beside("sh", "-c", "while :; do :; done"))
+            stack.enter_context(beside("nice", "-n", str(niceness), "sh", "-c", "while :; do :; done"))
         floods(brokers, node)
 
 
-def stress(seconds: float, has_volumes: bool) -> list[str]:
+def starved_nodes(brokers: Brokers, node: int) -> None:
+    """Each thread of a node gets less than 2 % of a core."""
+    busy_cores(brokers, node, niceness=-12)
+
+
+PHASES = {it.__name__: it for it in (floods, flood_of_one_node, catch_up, roll, busy_cores, starved_nodes)}
+
+
+def stress(seconds: float, phases: list[str], has_volumes: bool) -> list[str]:
     """Returns the marks. Needs a process of its own."""
     tool("bench")
     with new_network() as folder:
@@ -89,22 +98,24 @@ def stress(seconds: float, has_volumes: bool) -> list[str]:
             brokers.create_topic("many", rotations * 33, megabytes_per_partition=4)
             for node in NODES:
                 brokers.create_topic(f"only-{node}", [[node]] * 4, megabytes_per_partition=50)
-            phases = itertools.cycle([floods, flood_of_one_node, catch_up, roll, busy_cores])
             end = time.monotonic() + seconds
-            for phase, node in zip(phases, itertools.cycle(NODES)):
+            # Each phase meets each node in turn.
+            for node, phase in itertools.cycle(itertools.product(NODES, phases)):
                 if time.monotonic() >= end:
                     break
-                print(time.strftime("%H:%M:%S", time.gmtime()), phase.__name__, flush=True)
-                phase(brokers, node)
+                print(time.strftime("%H:%M:%S", time.gmtime()), phase, flush=True)
+                PHASES[phase](brokers, node)
             return brokers.log_lines("degraded a node")
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="tests/bench/outages/run healthy", description=__doc__)
     parser.add_argument("--minutes", type=float, default=30, help="(default: 30)")
-    seconds = parser.parse_args().minutes * 60
+    parser.add_argument("--phase", action="append", choices=PHASES, help="runs only this phase; may be repeated")
+    options = parser.parse_args()
+    half = partial(stress, options.minutes * 60 / 2, options.phase or list(PHASES))
     with ProcessPoolExecutor(1, max_tasks_per_child=1) as pool:
-        marks = [it for volumes in (False, True) for it in pool.submit(stress, seconds / 2, volumes).result()]
+        marks = [it for has_volumes in (False, True) for it in pool.submit(half, has_volumes).result()]
     print(f"\n{len(marks)} times a node was degraded.", *marks, sep="\n")
     sys.exit(1 if marks else 0)
 

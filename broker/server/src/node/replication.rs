@@ -11,7 +11,7 @@ use chronik_core::metadata::controller::ControllerService;
 use chronik_core::metadata::{Membership as _, MetadataPlane as _};
 use chronik_core::raft::{LocalNode, RaftNode};
 use chronik_core::stream::links::{
-    LinkMetrics, LocalBroker, WalReceiver, WalSenderOptions, WalSenders,
+    LinkMetrics, LinkTimeouts, LocalBroker, WalReceiver, WalSenderOptions, WalSenders,
 };
 use chronik_core::stream::{
     ReplicaManager, maintain_isrs, repair_replicas, report_directories, resign_offline_replicas,
@@ -46,7 +46,7 @@ impl ReplicationServices<'_> {
             node: self.local_node.node,
             directory: self.local_node.directory,
             epoch: self.epoch,
-            timeout_scale: self.local_node.timeout_scale,
+            timeouts: LinkTimeouts::new(self.local_node.timeout_scale),
         };
         let images = self.raft.subscribe();
         let receiver = WalReceiver::new(

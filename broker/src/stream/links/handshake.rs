@@ -2,15 +2,13 @@
 //! its certificate and with the brokers registered in the metadata.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use chronik_base::ids::{BrokerEpoch, NodeId};
 use chronik_base::io::net::PeerIdentity;
-use chronik_base::timeouts::TimeoutScale;
 use uuid::Uuid;
 
 use super::frame::{BrokerIdentity, Hello};
-use super::liveness::LINK_TIMEOUT;
+use super::timeouts::LinkTimeouts;
 use crate::metadata::{Image, Node};
 
 /// This process, on either end of a link.
@@ -22,19 +20,10 @@ pub struct LocalBroker {
     pub directory: Uuid,
     /// The epoch of its registration, which stays the same as long as the process lives.
     pub epoch: BrokerEpoch,
-    pub timeout_scale: TimeoutScale,
+    pub timeouts: LinkTimeouts,
 }
 
 impl LocalBroker {
-    /// Limits connecting and the handshake together.
-    pub(super) fn handshake_timeout(&self) -> Duration {
-        self.timeout_scale.of(Duration::from_secs(2))
-    }
-
-    pub(super) fn link_timeout(&self) -> Duration {
-        self.timeout_scale.of(LINK_TIMEOUT)
-    }
-
     pub(super) fn identity(&self) -> BrokerIdentity {
         BrokerIdentity {
             node: self.node,
@@ -221,7 +210,7 @@ mod tests {
             node,
             directory,
             epoch,
-            timeout_scale: TimeoutScale::default(),
+            timeouts: LinkTimeouts::default(),
         }
     }
 

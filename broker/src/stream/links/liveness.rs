@@ -5,31 +5,34 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Sleep, sleep_until};
 
+use super::error::LinkError;
 use super::frame::Frame;
 use super::frame_io::FrameWriter;
+use super::timeouts::LinkTimeouts;
 
 /// A link on which nothing was sent for this long carries a heartbeat.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(300);
-/// A link on which nothing was received for this long is closed. Waiting for TCP would take minutes
-/// when the network drops packets silently.
-pub(super) const LINK_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// When bytes were last received and sent on a link.
 #[derive(Debug)]
 pub(super) struct Liveness {
     last_received: Instant,
     last_sent: Instant,
-    /// [`LINK_TIMEOUT`], scaled.
-    pub(super) timeout: Duration,
+    last_checked: Instant,
+    /// Of the current silence.
+    timeout: Duration,
+    timeouts: LinkTimeouts,
 }
 
 impl Liveness {
     /// The state of a link that is established at `now`.
-    pub(super) fn new(now: Instant, timeout: Duration) -> Self {
+    pub(super) fn new(now: Instant, timeouts: LinkTimeouts) -> Self {
         Self {
             last_received: now,
             last_sent: now,
-            timeout,
+            last_checked: now,
+            timeout: timeouts.shortest(),
+            timeouts,
         }
     }
 
@@ -37,6 +40,7 @@ impl Liveness {
     /// did not read.
     pub(super) fn record_received(&mut self, now: Instant) {
         self.last_received = now;
+        self.timeout = self.timeouts.shortest();
     }
 
     pub(super) fn record_sent(&mut self, now: Instant) {
@@ -57,8 +61,21 @@ impl Liveness {
         now >= self.last_sent + HEARTBEAT_INTERVAL
     }
 
-    pub(super) fn is_timed_out(&self, now: Instant) -> bool {
-        now >= self.last_received + self.timeout
+    /// Fails if the link has been silent for too long. The link's task calls this whenever it runs, which is at least
+    /// once for each heartbeat unless this node is short of CPU time.
+    pub(super) fn check(&mut self, now: Instant) -> Result<(), LinkError> {
+        let due = std::mem::replace(&mut self.last_checked, now) + HEARTBEAT_INTERVAL;
+        if now > due {
+            self.timeouts.record_delay(now - due, now);
+        }
+        let silence = now.saturating_duration_since(self.last_received);
+        if silence >= self.timeout {
+            self.timeout = self.timeouts.link(now);
+            if silence >= self.timeout {
+                return Err(LinkError::TimedOut(silence));
+            }
+        }
+        Ok(())
     }
 
     /// When a heartbeat is due or the link times out, whichever is first.
@@ -88,22 +105,45 @@ impl LinkTimer {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::stream::links::timeouts::LINK_TIMEOUT;
+
+    /// Checks the link at each of its deadlines, as its task does. Returns when it has timed out.
+    fn end_of_silence(link: &mut Liveness) -> Instant {
+        loop {
+            let now = link.deadline();
+            link.record_sent(now);
+            if link.check(now).is_err() {
+                return now;
+            }
+        }
+    }
 
     #[test]
     fn an_idle_link_needs_heartbeats_and_a_silent_one_times_out() {
         let start = Instant::now();
-        let mut link = Liveness::new(start, LINK_TIMEOUT);
+        let mut link = Liveness::new(start, LinkTimeouts::default());
         assert_eq!(link.deadline(), start + HEARTBEAT_INTERVAL);
         let later = start + HEARTBEAT_INTERVAL;
-        assert!(link.is_heartbeat_due(later) && !link.is_timed_out(later));
+        assert!(link.is_heartbeat_due(later) && link.check(later).is_ok());
         link.record_sent(later);
         assert!(!link.is_heartbeat_due(later));
         let end = start + LINK_TIMEOUT;
-        link.record_sent(end);
-        assert!(link.is_timed_out(end));
-        assert_eq!(link.deadline(), end);
+        assert_eq!(end_of_silence(&mut link), end);
         link.record_received(end);
-        assert!(!link.is_timed_out(end));
+        assert!(link.check(end).is_ok());
+    }
+
+    #[test]
+    fn all_links_of_a_node_wait_longer_after_one_has_run_late() {
+        let (timeouts, start) = (LinkTimeouts::default(), Instant::now());
+        let mut late = Liveness::new(start, timeouts.clone());
+        let now = start + 2 * LINK_TIMEOUT;
+        assert!(late.check(now).is_ok(), "it could not have heard anything");
+        let waited = end_of_silence(&mut Liveness::new(now, timeouts)) - now;
+        assert!(
+            (4 * LINK_TIMEOUT..8 * LINK_TIMEOUT).contains(&waited),
+            "{waited:?}"
+        );
     }
 
     #[tokio::test(start_paused = true)]

@@ -45,7 +45,7 @@
 //! - **The follower rejects a session**, for example because its disk is full. The leader opens a
 //!   new one after a delay.
 //! - **The network drops packets silently.** Idle links carry heartbeats. A link on which nothing
-//!   arrives is closed and established again, see `liveness`.
+//!   arrives is closed and established again, see `liveness` and `timeouts`.
 //! - **A reassignment adds replicas.** The catch-up lanes fill them. An administrator can limit the
 //!   rate, see `sender::throttle`.
 //!
@@ -72,8 +72,10 @@ mod sender;
 mod testing;
 #[cfg(test)]
 mod tests;
+mod timeouts;
 
 pub use handshake::LocalBroker;
 pub use metrics::LinkMetrics;
 pub use receiver::WalReceiver;
 pub use sender::{LiveLaneCount, WalSenderOptions, WalSenders};
+pub use timeouts::LinkTimeouts;

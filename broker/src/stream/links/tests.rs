@@ -9,7 +9,6 @@ use chronik_base::io::net::Network;
 use chronik_base::io::net::real::RealNetwork;
 use chronik_base::io::net::tls::TlsNetwork;
 use chronik_base::io::net::tls::testing::Authority;
-use chronik_base::timeouts::TimeoutScale;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -20,11 +19,11 @@ use uuid::Uuid;
 use super::error::LinkError;
 use super::frame::{Frame, Hello, Lane, MAX_LIVE_LANES};
 use super::frame_io::{FrameReader, FrameWriter, framed};
-use super::liveness::LINK_TIMEOUT;
 use super::testing::{
     CLUSTER, FakeFollowers, FakeLeaders, FollowerLog, LeaderEvent, MemoryNetwork, batch,
     large_batch, partition, session,
 };
+use super::timeouts::{LINK_TIMEOUT, LinkTimeouts};
 use super::{LinkMetrics, LocalBroker, WalReceiver, WalSenderOptions, WalSenders};
 use crate::metadata::testing::node as registration;
 use crate::metadata::{ClusterVersion, Command, Image, Move, NewTopic, State};
@@ -132,7 +131,7 @@ impl Cluster {
             node: node.id,
             directory: node.directory,
             epoch: node.epoch,
-            timeout_scale: TimeoutScale::default(),
+            timeouts: LinkTimeouts::default(),
         }
     }
 
@@ -486,6 +485,22 @@ async fn connections_without_a_valid_hello_are_closed() {
     let mut silent = cluster.dial(&two).await;
     tokio::time::pause();
     assert!(silent.0.fill_buffer().await.is_err(), "sent nothing");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_link_stays_up_while_both_of_its_nodes_are_short_of_cpu_time() {
+    let network = MemoryNetwork::default();
+    let mut cluster = Cluster::on(network.clone());
+    let two = cluster.receiver(2, "10.0.0.2:9291").await;
+    let one = cluster.sender(1, &[&two]);
+    one.leaders.lead(0, &[2]);
+    for offset in 0..3 {
+        one.leaders.append(0, batch(offset, 1));
+        one.leaders.wait_until_acked(0).await;
+        assert_eq!(network.connection_count(), 1);
+        // No task runs in this time.
+        tokio::time::advance(2 * LINK_TIMEOUT).await;
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -132,9 +132,9 @@ impl InboundLink {
 
     fn check_liveness(&mut self, now: Instant) -> Result<(), LinkError> {
         self.liveness.keep_alive(&mut self.writer, now);
-        if self.liveness.is_timed_out(now) {
+        if let Err(error) = self.liveness.check(now) {
             if self.can_read() {
-                return Err(LinkError::TimedOut(self.liveness.timeout));
+                return Err(error);
             }
             // Nothing was received because nothing was read.
             self.liveness.record_received(now);

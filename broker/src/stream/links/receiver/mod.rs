@@ -132,7 +132,7 @@ async fn serve_connection(context: Arc<ReceiverContext>, connection: Connection)
     let (mut reader, mut writer) = framed(connection.stream);
     let certificate = connection.identity.as_ref();
     let handshake = accept_hello(&context, certificate, &mut reader, &mut writer);
-    let time_limit = context.local_broker.handshake_timeout();
+    let time_limit = context.local_broker.timeouts.handshake(Instant::now());
     let result = timeout(time_limit, handshake).await;
     let hello = match result.unwrap_or(Err(LinkError::TimedOut(time_limit))) {
         Ok(hello) => hello,
@@ -144,7 +144,7 @@ async fn serve_connection(context: Arc<ReceiverContext>, connection: Connection)
     context.metrics.count_packets(leader, connection.packets);
     let replaced = context.newest_links.register(leader, lane);
     let followers = Arc::clone(&context.followers);
-    let liveness = Liveness::new(Instant::now(), context.local_broker.link_timeout());
+    let liveness = Liveness::new(Instant::now(), context.local_broker.timeouts.clone());
     let link = InboundLink::new(leader, followers, reader, writer, counters, liveness);
     let error = tokio::select! {
         biased;

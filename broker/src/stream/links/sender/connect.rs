@@ -3,7 +3,7 @@
 use std::fmt;
 
 use chronik_base::ids::NodeId;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::SenderContext;
 use crate::stream::links::error::LinkError;
@@ -41,7 +41,7 @@ impl SenderContext {
         lane: Lane,
     ) -> Result<FollowerConnection, Unreachable> {
         let mut errors = Vec::with_capacity(addresses.len());
-        let time_limit = self.local_broker.handshake_timeout();
+        let time_limit = self.local_broker.timeouts.handshake(Instant::now());
         for address in addresses {
             let connecting = self.connect_to(address, follower, lane);
             let result = timeout(time_limit, connecting).await;

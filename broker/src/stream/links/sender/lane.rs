@@ -94,7 +94,7 @@ impl LaneTask {
                     self.inform_partitions();
                     // After the first short link this reconnects at once, to find out whether the
                     // follower's process is gone.
-                    if since.elapsed() >= self.context.local_broker.link_timeout() {
+                    if since.elapsed() >= self.context.local_broker.timeouts.shortest() {
                         short_links = Retries::default();
                     } else if short_links.is_fresh() {
                         short_links.next_delay();

@@ -77,7 +77,7 @@ impl OutboundLink {
         let throttle = FollowerThrottle::new(context.local_broker.node, follower.node, now);
         Self {
             counters: context.metrics.link_to_follower(follower.node, lane),
-            liveness: Liveness::new(now, context.local_broker.link_timeout()),
+            liveness: Liveness::new(now, context.local_broker.timeouts.clone()),
             context,
             lane,
             reader,
@@ -154,9 +154,7 @@ impl OutboundLink {
             let read = self.sessions.next_producer_read();
             self.producer_read = read.map(|read| self.start_producer_read(read));
         }
-        if self.liveness.is_timed_out(now) {
-            return Err(LinkError::TimedOut(self.liveness.timeout));
-        }
+        self.liveness.check(now)?;
         self.liveness.keep_alive(&mut self.writer, now);
         self.update_metrics();
         Ok(output.hand_over)

@@ -1,12 +1,12 @@
 //! Tests of single parts of the leader's end.
 
 use chronik_base::ids::Offset;
-use chronik_base::timeouts::TimeoutScale;
 use tokio::io::AsyncWriteExt;
 
 use super::connect::FollowerConnection;
 use super::outbound_link::OutboundLink;
 use super::*;
+use crate::stream::links::LinkTimeouts;
 use crate::stream::links::codec;
 use crate::stream::links::frame::{Frame, PartitionAck};
 use crate::stream::links::frame_io::framed;
@@ -24,7 +24,7 @@ fn context(leaders: Arc<FakeLeaders>) -> Arc<SenderContext> {
             node: local.node,
             directory: local.directory,
             epoch: local.epoch,
-            timeout_scale: TimeoutScale::default(),
+            timeouts: LinkTimeouts::default(),
         },
         network: Arc::new(MemoryNetwork::default()),
         leaders,
