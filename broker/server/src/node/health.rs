@@ -99,17 +99,13 @@ impl NodeHealth {
 /// A degraded controller would slow down each change of the metadata, and blame the others for its network.
 async fn hand_over_while_degraded(raft: &RaftNode) {
     let (mut images, mut attempts) = (raft.subscribe(), 0);
-    while images
-        .wait_for(|it| it.is_degraded(raft.node()))
-        .await
-        .is_ok()
-    {
-        let image = raft.image();
-        let has_healthy_successor = || {
-            let successor = raft.status().successor(&image);
-            successor.is_some_and(|it| !image.is_degraded(it))
+    loop {
+        let degraded = images.wait_for(|it| it.is_degraded(raft.node())).await;
+        let Ok(image) = degraded.map(|it| Arc::clone(&it)) else {
+            return;
         };
-        if image.is_degraded(raft.node()) && has_healthy_successor() {
+        let successor = raft.status().successor(&image);
+        if successor.is_some_and(|it| !image.is_degraded(it)) {
             lifecycle::transfer_raft_leadership(raft).await;
             attempts = u32::saturating_add(attempts, 1);
             tokio::time::sleep(HAND_OVER_BACKOFF.after(attempts)).await;

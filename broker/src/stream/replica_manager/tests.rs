@@ -151,15 +151,7 @@ fn an_image_from_before_this_process_registered_changes_nothing() {
         .now_or_never()
         .expect("this plane applies at once")
         .expect("it is there");
-    let epoch = broker_epoch(&node.plane);
-    let logs = Arc::clone(&node.dirs);
-    let restarted = ReplicaManager::new(
-        NODE,
-        epoch,
-        logs,
-        node.settings.clone(),
-        TimeoutScale::default(),
-    );
+    let restarted = before_first_image(&node, &node.plane);
     let empty = InMemoryMetadata::new().image();
     for image in [&stale, &empty] {
         restarted.apply(image).expect("the image is ignored");
@@ -189,16 +181,20 @@ fn a_leadership_given_to_a_later_registration_is_not_taken() {
     assert_eq!(partition.led_epoch(), None);
 }
 
-/// The replicas of the node after a restart, with the image of `plane`.
-fn restarted(node: &TestNode, plane: &InMemoryMetadata) -> Arc<ReplicaManager> {
-    let logs = Arc::clone(&node.dirs);
-    let restarted = ReplicaManager::new(
+/// The replicas of the node after a restart, in the registration that `plane` has.
+fn before_first_image(node: &TestNode, plane: &InMemoryMetadata) -> Arc<ReplicaManager> {
+    ReplicaManager::new(
         NODE,
         broker_epoch(plane),
-        logs,
+        Arc::clone(&node.dirs),
         node.settings.clone(),
         TimeoutScale::default(),
-    );
+    )
+}
+
+/// The replicas of the node after a restart, with the image of `plane`.
+fn restarted(node: &TestNode, plane: &InMemoryMetadata) -> Arc<ReplicaManager> {
+    let restarted = before_first_image(node, plane);
     restarted
         .apply(&plane.image())
         .expect("the image can be applied");
@@ -909,14 +905,7 @@ fn ten_thousand_partitions_are_brought_up() {
     }
     println!("10,000 partitions proposed: {:?}", start.elapsed());
     for round in ["made", "opened again"] {
-        let logs = Arc::clone(&node.dirs);
-        let partitions = ReplicaManager::new(
-            NODE,
-            broker_epoch(&node.plane),
-            logs,
-            node.settings.clone(),
-            TimeoutScale::default(),
-        );
+        let partitions = before_first_image(&node, &node.plane);
         let start = std::time::Instant::now();
         partitions
             .apply(&node.plane.image())

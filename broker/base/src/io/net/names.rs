@@ -45,7 +45,7 @@ struct Name {
 impl Resolver {
     /// Asks the resolver of the operating system.
     pub(super) fn of_system() -> Arc<Self> {
-        let lookup = |address: &str| Ok(address.to_socket_addrs()?.collect());
+        let lookup = |host: &str| Ok((host, 0).to_socket_addrs()?.collect());
         Self::new(Box::new(lookup), PATIENCE)
     }
 
@@ -62,19 +62,20 @@ impl Resolver {
         if let Ok(address) = address.parse() {
             return Ok(vec![address]);
         }
-        let port = split(address).1.parse().map_err(|_| {
+        let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
+        let port = port.parse().map_err(|_| {
             io::Error::new(io::ErrorKind::InvalidInput, "the address has no valid port")
         })?;
-        let mut found = self.resolve_host(address).await?;
+        let mut found = self.resolve_host(host).await?;
         for address in &mut found {
             address.set_port(port);
         }
         Ok(found)
     }
 
-    /// The ports in the result may be those of another call.
-    async fn resolve_host(self: &Arc<Self>, address: &str) -> io::Result<Vec<SocketAddr>> {
-        let (mut running, known, patience) = self.look_up(address)?;
+    /// The addresses in the result have no port yet.
+    async fn resolve_host(self: &Arc<Self>, host: &str) -> io::Result<Vec<SocketAddr>> {
+        let (mut running, known, patience) = self.look_up(host)?;
         let found = async {
             let found = running.wait_for(Option::is_some).await.ok()?;
             found.clone()
@@ -91,9 +92,9 @@ impl Resolver {
     /// waiting for.
     fn look_up(
         self: &Arc<Self>,
-        address: &str,
+        host: &str,
     ) -> io::Result<(watch::Receiver<Option<Found>>, Vec<SocketAddr>, Duration)> {
-        let (host, mut names) = (split(address).0, self.names.lock());
+        let mut names = self.names.lock();
         if names.len() >= MAX_NAMES && !names.contains_key(host) {
             let idle = names.iter().filter(|(_, it)| it.running.is_none());
             let (oldest, _) = (idle.min_by_key(|(_, it)| it.started_at))
@@ -112,11 +113,11 @@ impl Resolver {
             running.clone()
         } else {
             let (result, running) = watch::channel(None);
-            let (this, address) = (Arc::clone(self), address.to_owned());
+            let (this, host) = (Arc::clone(self), host.to_owned());
             let thread = std::thread::Builder::new().name("dns".to_owned());
             thread.spawn(move || {
-                let found = (this.lookup)(&address).map_err(Arc::new);
-                this.remember(&address, &found);
+                let found = (this.lookup)(&host).map_err(Arc::new);
+                this.remember(&host, &found);
                 result.send_replace(Some(found));
             })?;
             name.started_at = Instant::now();
@@ -130,11 +131,9 @@ impl Resolver {
         Ok((running, name.addresses.clone(), patience))
     }
 
-    fn remember(&self, address: &str, found: &Found) {
+    fn remember(&self, host: &str, found: &Found) {
         let mut names = self.names.lock();
-        let name = names
-            .get_mut(split(address).0)
-            .expect("it stays during a lookup");
+        let name = names.get_mut(host).expect("it stays during a lookup");
         name.running = None;
         let duration = name.started_at.elapsed();
         let was_slow = std::mem::replace(&mut name.duration, duration) >= SLOW_LOOKUP;
@@ -146,7 +145,7 @@ impl Resolver {
         drop(names);
         if duration >= SLOW_LOOKUP && !was_slow {
             tracing::warn!(
-                address,
+                host,
                 ms = duration.as_millis() as u64,
                 "a DNS lookup was slow; connections use the last known address meanwhile"
             );
@@ -156,14 +155,9 @@ impl Resolver {
             && is_known
             && !had_failed
         {
-            tracing::info!(address, %why, "a DNS lookup has failed; connections use the last known address");
+            tracing::info!(host, %why, "a DNS lookup has failed; connections use the last known address");
         }
     }
-}
-
-/// The host and the port.
-fn split(address: &str) -> (&str, &str) {
-    address.rsplit_once(':').unwrap_or((address, ""))
 }
 
 #[cfg(test)]

@@ -86,7 +86,9 @@ impl Confirmation {
             }
             Degradation::PacketLoss { .. } => Self::AllReports,
             Degradation::Unreliable { .. } => Self::Return,
-            _ => Self::QuorumCheck { delay: MIN_GRACE },
+            Degradation::SlowDisk { .. }
+            | Degradation::BrokenLinks { .. }
+            | Degradation::Maintenance => Self::QuorumCheck { delay: MIN_GRACE },
         }
     }
 }

@@ -56,7 +56,7 @@ func casesOf(k setup, shapes ...shape) (cases []scenario) {
 	for _, s := range shapes {
 		topic := applicationTopic(s.partitions)
 		if !slices.ContainsFunc(cases, func(c scenario) bool { return c.topic == topic }) {
-			args := fmt.Sprintf("produce --spread --partitions %d --count %d", s.partitions, 4*s.partitions)
+			args := firstAppend(s.partitions)
 			cases = append(cases, scenario{name: "first append", setup: k, topic: topic, once: true, args: args})
 		}
 		c := scenario{
@@ -96,4 +96,9 @@ func (s shape) goals() []goal {
 		return append(goals, goal{metric: rate, against: kafka, atLeast: 1.5})
 	}
 	return append(goals, goal{metric: consumerP99, against: kafka, atMost: 1})
+}
+
+// firstAppend is the load that creates a topic and writes to each of its partitions.
+func firstAppend(partitions int) string {
+	return fmt.Sprintf("produce --spread --partitions %d --count %d", partitions, 4*partitions)
 }

@@ -136,10 +136,12 @@ func (s *side) run(c scenario) (r result) {
 		s.createSteadyTopic(c)
 	}
 	r.writtenBefore = s.written()
-	threads := threadStats(s.pids)
-	r.line = s.bench(c.runArgs()...)
 	if s.role == kafka {
+		threads := threadStats(s.pids)
+		r.line = s.bench(c.runArgs()...)
 		r.jitPercent = compilerPercent(threads, threadStats(s.pids))
+	} else {
+		r.line = s.bench(c.runArgs()...)
 	}
 	start := time.Now()
 	s.sync()

@@ -4,12 +4,10 @@ package main
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"io/fs"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 )
@@ -98,8 +96,7 @@ func (c scenario) steadyBytes() uint64 {
 
 // createSteadyTopic also appends to each partition, so that the run does not pay for the creation of its files.
 func (s *side) createSteadyTopic(c scenario) {
-	s.bench("produce", "--spread", "--topic", steadyTopic, "--rf", c.setup.rf(),
-		"--partitions", strconv.Itoa(c.partitions), "--count", strconv.Itoa(4*c.partitions))
+	s.bench(append(strings.Fields(firstAppend(c.partitions)), "--topic", steadyTopic, "--rf", c.setup.rf())...)
 	s.sync()
 }
 
@@ -126,18 +123,14 @@ func (s *side) deleteSteadyTopic() {
 // findSegment returns the path of any segment of the topic, in Chronik's or Kafka's layout, or "".
 func findSegment(dataDirs []string, topic string) (found string, err error) {
 	for _, dir := range dataDirs {
-		err = filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		err = forEachFile(dir, func(path string) error {
 			below := strings.TrimPrefix(strings.TrimPrefix(path, dir), "/wal")
 			isOfTopic := strings.HasPrefix(below, "/"+topic+"/") || strings.HasPrefix(below, "/"+topic+"-")
 			if isOfTopic && strings.Contains(filepath.Base(path), ".log") {
 				found = path
 				return fs.SkipAll
 			}
-			// The brokers delete files meanwhile.
-			if errors.Is(err, fs.ErrNotExist) {
-				return nil
-			}
-			return err
+			return nil
 		})
 		if found != "" || err != nil {
 			break
