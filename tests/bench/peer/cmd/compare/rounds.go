@@ -99,6 +99,9 @@ func runCase(c scenario) *row {
 	for _, s := range c.sides {
 		for _, run := range runs[s] {
 			r.addRun(s.role, run)
+			if c.mbPerSecond > 0 {
+				r.add(s.role, unusedBandwidth, run.unusedMBPerS)
+			}
 		}
 		if c.toDevice {
 			s.sync()
@@ -133,24 +136,37 @@ func (s *side) run(c scenario) (r result) {
 		check(checkMemory(c.steadyBytes()))
 	}
 	if c.setup.steady {
-		s.createSteadyTopic(c)
+		s.createSteadyTopics(c)
 	}
 	r.writtenBefore = s.written()
 	if s.role == kafka {
 		threads := threadStats(s.pids)
-		r.line = s.bench(c.runArgs()...)
+		s.load(c, &r)
 		r.jitPercent = compilerPercent(threads, threadStats(s.pids))
 	} else {
-		r.line = s.bench(c.runArgs()...)
+		s.load(c, &r)
 	}
 	start := time.Now()
 	s.sync()
 	r.syncSeconds = time.Since(start).Seconds()
 	check(json.Unmarshal(r.line, &r))
 	if c.setup.steady {
-		s.deleteSteadyTopic()
+		s.deleteTopic(steadyTopic)
+	}
+	if c.background != nil {
+		s.deleteTopic(oldTopic)
 	}
 	return r
+}
+
+func (s *side) load(c scenario, r *result) {
+	used := s.watchVolumes()
+	if c.background != nil {
+		r.line = s.benchBeside(*c.background, c.runArgs()...)
+	} else {
+		r.line = s.bench(c.runArgs()...)
+	}
+	r.unusedMBPerS = float64(c.setup.mbPerSecond) - used()
 }
 
 func record(s *side, c scenario, r result) {

@@ -4,6 +4,7 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io/fs"
 	"path/filepath"
@@ -39,6 +40,9 @@ var steadyCases = slices.Concat(
 	flatLatencyCases(steadyVolume, 30, 100, 1000),
 	flatLatencyCases(steadyVolumes, 10, 100, 1000),
 	[]scenario{
+		besideBackground(steadyCase(steadyVolume, 10, 100), compaction),
+		besideBackground(steadyCase(steadyVolume, 10, 100), diskRead),
+		besideBackground(steadyCase(steadyVolumes, 10, 100), catchUp),
 		steadyApplications(steadyVolume, "flood", 0, goal{metric: rate, atLeast: float64(recordsPerSecond(100))}),
 		steadyApplications(steadyLocal, "8000/s", 8000, goal{metric: p99, against: kafka, atMost: 1}),
 		flushedCase(10, 100),
@@ -91,21 +95,28 @@ func (c scenario) steadyBytes() uint64 {
 	if !c.setup.steady {
 		return 0
 	}
-	return uint64(float64(c.setup.nodes*cmp.Or(c.mbPerSecond, c.setup.mbPerSecond)) * 1e6 * (*warmup + *seconds))
+	mbPerSecond := c.setup.nodes * cmp.Or(c.mbPerSecond, c.setup.mbPerSecond)
+	if c.background != nil {
+		mbPerSecond += c.setup.mbPerSecond
+	}
+	return uint64(float64(mbPerSecond) * 1e6 * (*warmup + *seconds))
 }
 
-// createSteadyTopic also appends to each partition, so that the run does not pay for the creation of its files.
-func (s *side) createSteadyTopic(c scenario) {
+// createSteadyTopics also appends to each partition, so that the run does not pay for the creation of its files.
+func (s *side) createSteadyTopics(c scenario) {
+	if c.background != nil {
+		s.fillOldTopic(*c.background)
+	}
 	s.bench(append(strings.Fields(firstAppend(c.partitions)), "--topic", steadyTopic, "--rf", c.setup.rf())...)
 	s.sync()
 }
 
-// deleteSteadyTopic returns when its files are gone, and the volumes have released their memory.
-func (s *side) deleteSteadyTopic() {
-	s.bench("delete", "--topic", steadyTopic)
+// deleteTopic returns when its files are gone, and the volumes have released their memory.
+func (s *side) deleteTopic(topic string) {
+	s.bench("delete", "--topic", topic)
 	for deadline := time.Now().Add(deletionLimit); ; time.Sleep(200 * time.Millisecond) {
 		failIfInterrupted()
-		path, err := findSegment(slices.Concat(s.dataDirs...), steadyTopic)
+		path, err := findSegment(slices.Concat(s.dataDirs...), topic)
 		check(err)
 		if path == "" {
 			break
@@ -120,21 +131,26 @@ func (s *side) deleteSteadyTopic() {
 	}
 }
 
-// findSegment returns the path of any segment of the topic, in Chronik's or Kafka's layout, or "".
+// findSegment returns the path of any segment of the topic, or "".
 func findSegment(dataDirs []string, topic string) (found string, err error) {
+	err = forEachSegment(dataDirs, topic, func(path string) error {
+		found = path
+		return fs.SkipAll
+	})
+	return found, err
+}
+
+// forEachSegment knows Chronik's layout and Kafka's.
+func forEachSegment(dataDirs []string, topic string, visit func(path string) error) (err error) {
 	for _, dir := range dataDirs {
-		err = forEachFile(dir, func(path string) error {
+		err = errors.Join(err, forEachFile(dir, func(path string) error {
 			below := strings.TrimPrefix(strings.TrimPrefix(path, dir), "/wal")
 			isOfTopic := strings.HasPrefix(below, "/"+topic+"/") || strings.HasPrefix(below, "/"+topic+"-")
 			if isOfTopic && strings.Contains(filepath.Base(path), ".log") {
-				found = path
-				return fs.SkipAll
+				return visit(path)
 			}
 			return nil
-		})
-		if found != "" || err != nil {
-			break
-		}
+		}))
 	}
-	return found, err
+	return err
 }

@@ -65,9 +65,9 @@ func (v volume) trim() {
 	check(err)
 }
 
-// written returns the bytes that the device has written.
-func (v volume) written() float64 {
-	text, err := output(script(*volumeScript, "written", string(v)))
+// count returns the bytes that the device has "read" or "written".
+func (v volume) count(what string) float64 {
+	text, err := output(script(*volumeScript, what, string(v)))
 	check(err)
 	bytes, err := strconv.ParseFloat(strings.TrimSpace(text), 64)
 	check(err)

@@ -70,7 +70,7 @@ func (s *side) warmUpSetup(k setup) {
 	}
 	warmUp(k.name, s.pids, k.warmUpSeconds(), func() { load(repeated) })
 	if k.steady {
-		s.deleteSteadyTopic()
+		s.deleteTopic(steadyTopic)
 	}
 	s.sync()
 }
