@@ -41,6 +41,7 @@ pub struct SyncReport {
 }
 
 /// How long a node reports a failure of a link. That is longer than an attempt to connect and the pause after it.
+/// A node that is short of CPU time waits longer for each attempt, so its reports have gaps, and blame others less.
 pub const LINK_FAILURE_MEMORY: Duration = Duration::from_secs(4);
 
 /// What is wrong with a leader's link to a follower.

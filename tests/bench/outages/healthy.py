@@ -28,9 +28,10 @@ APPLICATIONS = "roundtrip --topic many --size 256 --linger-ms 5 --keyed --produc
 
 
 @contextlib.contextmanager
-def beside(*command: str) -> Iterator[None]:
+def beside(*command: str, niceness: int = 0) -> Iterator[None]:
     with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
         try:
+            os.setpriority(os.PRIO_PROCESS, process.pid, os.getpriority(os.PRIO_PROCESS, 0) + niceness)
             yield
             assert process.poll() is None, f"{' '.join(command)} has ended"
         finally:
@@ -75,7 +76,7 @@ def roll(brokers: Brokers, _node: int) -> None:
 def busy_cores(brokers: Brokers, node: int, niceness: int = 0) -> None:
     with contextlib.ExitStack() as stack:
         for _ in range(4 * len(os.sched_getaffinity(0))):
-            stack.enter_context(beside("nice", "-n", str(niceness), "sh", "-c", "while :; do :; done"))
+            stack.enter_context(beside("sh", "-c", "while :; do :; done", niceness=niceness))
         floods(brokers, node)
 
 

@@ -21,6 +21,7 @@ pub(super) struct Liveness {
     last_checked: Instant,
     /// Of the current silence.
     timeout: Duration,
+    shortest_timeout: Duration,
     timeouts: LinkTimeouts,
 }
 
@@ -32,6 +33,7 @@ impl Liveness {
             last_sent: now,
             last_checked: now,
             timeout: timeouts.shortest(),
+            shortest_timeout: timeouts.shortest(),
             timeouts,
         }
     }
@@ -40,7 +42,7 @@ impl Liveness {
     /// did not read.
     pub(super) fn record_received(&mut self, now: Instant) {
         self.last_received = now;
-        self.timeout = self.timeouts.shortest();
+        self.timeout = self.shortest_timeout;
     }
 
     pub(super) fn record_sent(&mut self, now: Instant) {
@@ -76,6 +78,12 @@ impl Liveness {
             }
         }
         Ok(())
+    }
+
+    /// Whether the link is still open only because this node has run late. It then does not show that the peer can
+    /// be reached.
+    pub(super) fn is_overdue(&self) -> bool {
+        self.timeout > self.shortest_timeout
     }
 
     /// When a heartbeat is due or the link times out, whichever is first.
@@ -137,11 +145,13 @@ mod tests {
     fn all_links_of_a_node_wait_longer_after_one_has_run_late() {
         let (timeouts, start) = (LinkTimeouts::default(), Instant::now());
         let mut late = Liveness::new(start, timeouts.clone());
-        let now = start + 2 * LINK_TIMEOUT;
-        assert!(late.check(now).is_ok(), "it could not have heard anything");
+        let now = start + LINK_TIMEOUT;
+        assert!(late.check(now).is_ok() && late.is_overdue());
+        late.record_received(now);
+        assert!(!late.is_overdue());
         let waited = end_of_silence(&mut Liveness::new(now, timeouts)) - now;
         assert!(
-            (4 * LINK_TIMEOUT..8 * LINK_TIMEOUT).contains(&waited),
+            LINK_TIMEOUT * 3 / 2 < waited && waited <= 2 * LINK_TIMEOUT,
             "{waited:?}"
         );
     }

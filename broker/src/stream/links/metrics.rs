@@ -64,14 +64,14 @@ pub struct LinkMetrics {
     packet_loss: PacketLossMeter,
     /// The bytes of all batches that were sent to followers.
     replication_bytes_out: Counter,
-    /// The sum of `up`.
-    all_up: Gauge,
+    /// The links that are up and not overdue.
+    responsive: Gauge,
 }
 
 impl LinkMetrics {
-    /// Whether any leader or follower is connected.
+    /// Whether any leader or follower is connected, and was heard from within the shortest timeout of a link.
     pub fn has_links(&self) -> bool {
-        self.all_up.get() > 0
+        self.responsive.get() > 0
     }
 
     /// The bytes of all batches that this node has sent to followers.
@@ -215,10 +215,11 @@ impl LinkMetrics {
     fn open_link(&self, labels: LinkLabels) -> LinkCounters {
         let up = self.up.get_or_create_owned(&labels);
         up.inc();
-        self.all_up.inc();
+        self.responsive.inc();
         LinkCounters {
             up,
-            all_up: self.all_up.clone(),
+            responsive: self.responsive.clone(),
+            is_overdue: false,
             closed: self.closed.get_or_create_owned(&labels),
             sent_bytes: self.sent_bytes.get_or_create_owned(&labels),
             received_bytes: self.received_bytes.get_or_create_owned(&labels),
@@ -256,7 +257,8 @@ pub(super) struct SessionCounts {
 #[derive(Debug)]
 pub(super) struct LinkCounters {
     up: Gauge,
-    all_up: Gauge,
+    responsive: Gauge,
+    is_overdue: bool,
     closed: Counter,
     sent_bytes: Counter,
     received_bytes: Counter,
@@ -280,6 +282,13 @@ impl LinkCounters {
     pub(super) fn add_bytes(&self, sent: u64, received: u64) {
         self.sent_bytes.inc_by(sent);
         self.received_bytes.inc_by(received);
+    }
+
+    /// See [`super::liveness::Liveness::is_overdue`].
+    pub(super) fn set_overdue(&mut self, is_overdue: bool) {
+        if std::mem::replace(&mut self.is_overdue, is_overdue) != is_overdue {
+            self.responsive.inc_by(if is_overdue { -1 } else { 1 });
+        }
     }
 
     pub(super) fn add_session_counts(&self, counts: SessionCounts) {
@@ -311,7 +320,7 @@ impl LinkCounters {
 impl Drop for LinkCounters {
     fn drop(&mut self) {
         self.up.dec();
-        self.all_up.dec();
+        self.set_overdue(true);
         self.closed.inc();
         self.set_gauges(0, 0, 0);
     }

@@ -499,8 +499,22 @@ async fn a_link_stays_up_while_both_of_its_nodes_are_short_of_cpu_time() {
         one.leaders.wait_until_acked(0).await;
         assert_eq!(network.connection_count(), 1);
         // No task runs in this time.
-        tokio::time::advance(2 * LINK_TIMEOUT).await;
+        tokio::time::advance(LINK_TIMEOUT * 3 / 2).await;
     }
+    one.leaders.append(0, batch(3, 1));
+    one.leaders.wait_until_acked(0).await;
+    assert!(cluster.metrics.has_links());
+
+    network.black_out();
+    tokio::time::sleep(LINK_TIMEOUT * 11 / 10).await;
+    assert_eq!(cluster.live_lanes_up(), 1);
+    assert!(
+        !cluster.metrics.has_links(),
+        "a node that is cut off still learns that in time"
+    );
+    one.leaders.append(0, batch(4, 1));
+    one.leaders.wait_until_acked(0).await;
+    assert_eq!(network.connection_count(), 2);
 }
 
 #[tokio::test(start_paused = true)]

@@ -20,6 +20,8 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 const USUAL_DELAY: Duration = Duration::from_millis(20);
 /// The timeouts grow by so many times the node's own delay, because a peer's may be longer.
 const DELAY_FACTOR: u32 = 10;
+/// Each delay adds at most this, so that one pause of a machine hardly slows down the detection of a fault.
+const MAX_STEP: Duration = LINK_TIMEOUT;
 const MAX_EXTENSION: Duration = Duration::from_secs(10);
 /// An extension shrinks evenly to nothing in this time.
 const MEMORY: Duration = Duration::from_secs(30);
@@ -70,9 +72,15 @@ impl LinkTimeouts {
         let Some(delay) = delay.checked_sub(USUAL_DELAY) else {
             return;
         };
-        let length = delay.saturating_mul(DELAY_FACTOR).min(MAX_EXTENSION);
         let mut extension = self.extension.lock();
-        if extension.is_none_or(|it| it.at(now) < length) {
+        // All links on a thread report the same delay.
+        if extension.is_some_and(|it| now.saturating_duration_since(it.since) < delay) {
+            return;
+        }
+        let current = extension.map_or(Duration::ZERO, |it| it.at(now));
+        let limit = MAX_EXTENSION.min(current + MAX_STEP);
+        let length = delay.saturating_mul(DELAY_FACTOR).min(limit);
+        if length > current {
             *extension = Some(Extension { length, since: now });
         }
     }
@@ -86,23 +94,37 @@ impl LinkTimeouts {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_delay_extends_the_timeouts_by_a_limited_amount_for_a_limited_time() {
+    fn extension_after(delays: impl IntoIterator<Item = (u64, u64)>) -> Duration {
         let (timeouts, start) = (LinkTimeouts::default(), Instant::now());
-        for (second, delay_ms, expected_ms) in [
-            (0, 20, 0),
-            (0, 420, 4_000),
-            (15, 120, 2_000),
-            (30, 0, 0),
-            (30, 3_600_000, 10_000),
-            (45, 620, 6_000),
-            (75, 0, 0),
-        ] {
-            let now = start + Duration::from_secs(second);
+        let mut now = start;
+        for (second, delay_ms) in delays {
+            now = start + Duration::from_secs(second);
             (timeouts.clone()).record_delay(Duration::from_millis(delay_ms), now);
-            let extension = Duration::from_millis(expected_ms);
-            assert_eq!(timeouts.link(now), LINK_TIMEOUT + extension, "{second}");
-            assert_eq!(timeouts.handshake(now), HANDSHAKE_TIMEOUT + extension);
         }
+        let extension = timeouts.extension(now);
+        assert_eq!(timeouts.link(now), LINK_TIMEOUT + extension);
+        assert_eq!(timeouts.handshake(now), HANDSHAKE_TIMEOUT + extension);
+        extension
+    }
+
+    #[test]
+    fn one_delay_extends_the_timeouts_a_little_and_for_a_limited_time() {
+        for (delays, expected_ms) in [
+            (&[(0, 20)][..], 0),
+            (&[(0, 120)], 1_000),
+            (&[(0, 120), (15, 30)], 500),
+            (&[(0, 120), (30, 0)], 0),
+            (&[(0, 60_000), (0, 60_000), (0, 59_000)], 1_500),
+        ] {
+            let extension = extension_after(delays.iter().copied());
+            assert_eq!(extension, Duration::from_millis(expected_ms), "{delays:?}");
+        }
+    }
+
+    #[test]
+    fn repeated_delays_extend_them_in_proportion_and_up_to_a_limit() {
+        let repeated = |delay_ms| extension_after((0..20).map(|it| (2 * it, delay_ms)));
+        assert_eq!(repeated(420), Duration::from_secs(4));
+        assert_eq!(repeated(2_000), MAX_EXTENSION);
     }
 }

@@ -93,6 +93,7 @@ impl InboundLink {
             self.handle_frame(frame)?;
         }
         self.check_liveness(Instant::now())?;
+        self.counters.set_overdue(self.liveness.is_overdue());
         self.counters.add_bytes(
             self.writer.take_sent_bytes(),
             self.reader.take_received_bytes(),

@@ -241,6 +241,7 @@ impl OutboundLink {
     }
 
     fn update_metrics(&mut self) {
+        self.counters.set_overdue(self.liveness.is_overdue());
         self.counters.add_bytes(
             self.writer.take_sent_bytes(),
             self.reader.take_received_bytes(),
