@@ -495,13 +495,13 @@ async fn a_link_stays_up_while_both_of_its_nodes_are_short_of_cpu_time() {
     let one = cluster.sender(1, &[&two]);
     one.leaders.lead(0, &[2]);
     for offset in 0..3 {
-        one.leaders.append(0, batch(offset, 1));
+        one.leaders.append(0, batch(offset, offset + 1));
         one.leaders.wait_until_acked(0).await;
         assert_eq!(network.connection_count(), 1);
         // No task runs in this time.
         tokio::time::advance(LINK_TIMEOUT * 3 / 2).await;
     }
-    one.leaders.append(0, batch(3, 1));
+    one.leaders.append(0, batch(3, 4));
     one.leaders.wait_until_acked(0).await;
     assert!(cluster.metrics.has_links());
 
@@ -512,7 +512,7 @@ async fn a_link_stays_up_while_both_of_its_nodes_are_short_of_cpu_time() {
         !cluster.metrics.has_links(),
         "a node that is cut off still learns that in time"
     );
-    one.leaders.append(0, batch(4, 1));
+    one.leaders.append(0, batch(4, 5));
     one.leaders.wait_until_acked(0).await;
     assert_eq!(network.connection_count(), 2);
 }
