@@ -137,6 +137,7 @@ mod tests {
         assert!(!link.is_heartbeat_due(later));
         let end = start + LINK_TIMEOUT;
         assert_eq!(end_of_silence(&mut link), end);
+        assert_eq!(link.deadline(), end);
         link.record_received(end);
         assert!(link.check(end).is_ok());
     }
