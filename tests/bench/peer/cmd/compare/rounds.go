@@ -160,13 +160,15 @@ func (s *side) run(c scenario) (r result) {
 }
 
 func (s *side) load(c scenario, r *result) {
-	used := s.watchVolumes()
+	if c.mbPerSecond > 0 {
+		used := s.watchVolumes()
+		defer func() { r.unusedMBPerS = float64(c.setup.mbPerSecond) - used() }()
+	}
 	if c.background != nil {
 		r.line = s.benchBeside(*c.background, c.runArgs()...)
 	} else {
 		r.line = s.bench(c.runArgs()...)
 	}
-	r.unusedMBPerS = float64(c.setup.mbPerSecond) - used()
 }
 
 func record(s *side, c scenario, r result) {
