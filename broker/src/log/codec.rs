@@ -21,6 +21,10 @@ impl Writer {
         self.bytes.extend_from_slice(&field);
     }
 
+    pub(crate) fn bytes(&mut self, bytes: &[u8]) {
+        self.bytes.extend_from_slice(bytes);
+    }
+
     pub(crate) fn u32(&mut self, field: u32) {
         self.raw(field.to_le_bytes());
     }
@@ -84,6 +88,11 @@ impl<'a> Reader<'a> {
     pub(crate) fn count(&mut self, item_bytes: usize) -> Option<usize> {
         let count = self.u32()? as usize;
         (count <= self.remaining.len() / item_bytes).then_some(count)
+    }
+
+    /// All that was not read yet.
+    pub(crate) fn rest(self) -> &'a [u8] {
+        self.remaining
     }
 
     /// Whether the whole file was read.

@@ -16,6 +16,8 @@ pub(super) enum FormatFeature {
     UnlistedSegments,
     /// The seal has a checksum of the segments' names and lengths, and says whether the logs were verified.
     SealedSegments,
+    /// Changes are appended to the checkpoint.
+    CheckpointSections,
 }
 
 impl FormatFeature {
@@ -23,7 +25,7 @@ impl FormatFeature {
         match self {
             Self::PurgedEnds => 4,
             Self::CheckpointCopy => 5,
-            Self::UnlistedSegments | Self::SealedSegments => 6,
+            Self::UnlistedSegments | Self::SealedSegments | Self::CheckpointSections => 6,
         }
     }
 }

@@ -205,8 +205,13 @@ pub trait FollowerReplicas: Send + Sync + 'static {
     fn until_offline(&self, partition: TopicPartition) -> BoxFuture<'_, ()>;
 
     /// Waits until the partition's WAL has room for the next batch. Meanwhile the link reads no more
-    /// frames.
-    fn admit(&self, partition: TopicPartition, bytes: usize) -> BoxFuture<'_, Admission>;
+    /// frames. `catch_up_end` is the batch's end if it came on the catch-up lane.
+    fn admit(
+        &self,
+        partition: TopicPartition,
+        bytes: usize,
+        catch_up_end: Option<Offset>,
+    ) -> BoxFuture<'_, Admission>;
 
     /// Appends one batch. `AckSink::flushed` acknowledges it later. An error ends the session.
     fn append(

@@ -3,49 +3,62 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use chronik_base::io::disk::is_out_of_descriptors;
 
 use super::context::WalContext;
-use super::file::{MAX_FILES_SYNCED_SINGLY, NameState, WalFile, all_folders};
+use super::file::MAX_FILES_SYNCED_SINGLY;
 use super::journal::ring;
-use super::messages::{BackgroundJob, JobResult, SyncPass};
+use super::messages::{BackgroundJob, JobResult, Operation, SyncPass};
+use super::scheduler::{IoClass, Turn};
+use super::stats::add;
 use super::{IoContext, WalError, writeback};
 
 impl BackgroundJob {
-    /// Runs the job. An error is fatal, because the page cache may have lost the data that was to
-    /// be synced. The job keeps its waiters until it is dropped, so that `on_fatal` gets the error
-    /// before they are notified. Returns the result if the committer waits for one.
-    pub(super) fn run(&mut self, context: &WalContext) -> Result<Option<JobResult>, WalError> {
-        match self {
-            Self::WriteBack(file) => {
-                writeback::write_back(context, file).context("write back", file.path())?;
-                Ok(None)
-            }
+    /// Does the next step of the job, and returns whether that was the last. The committer then gets
+    /// its result.
+    ///
+    /// An error is fatal, because the page cache may have lost the data that was to be synced. The
+    /// job keeps its waiters until it is dropped, so that `on_fatal` gets the error before they are
+    /// notified.
+    pub(super) fn step(&mut self, context: &WalContext) -> Result<bool, WalError> {
+        let result = match self {
+            Self::WriteBack(file) => return writeback::write_back(context, file),
             Self::Sync(pass) => {
-                pass.sync(context)?;
-                Ok(Some(JobResult::Synced(std::mem::take(pass))))
+                pass.step(context)?;
+                if !pass.files.is_empty() {
+                    return Ok(false);
+                }
+                JobResult::Synced(std::mem::take(pass))
             }
             Self::PrepareJournalFile(path, bytes) => {
                 let reserve = context.options.reserve_bytes;
                 let prepared = context.cache.with_descriptor(|| {
-                    ring::prepare(context.disk.as_ref(), path, *bytes, reserve)
+                    ring::prepare(
+                        context.disk.as_ref(),
+                        &context.scheduler,
+                        path,
+                        *bytes,
+                        reserve,
+                    )
                 });
                 let file = postpone_without_descriptor(prepared, path)
                     .context("prepare journal file", path)?;
-                Ok(Some(JobResult::Prepared(file)))
+                JobResult::Prepared(file)
             }
             Self::CreateReserveFile => {
                 let reserve_file = &context.reserve_file;
-                let created = context
-                    .cache
-                    .with_descriptor(|| reserve_file.create(context.options.reserve_bytes));
+                let created = context.cache.with_descriptor(|| {
+                    reserve_file.create(&context.scheduler, context.options.reserve_bytes)
+                });
                 postpone_without_descriptor(created, reserve_file.path())
                     .context("create", reserve_file.path())?;
-                Ok(Some(JobResult::ReserveFileCreated))
+                JobResult::ReserveFileCreated
             }
-        }
+        };
+        context.queue.push(Operation::JobFinished(result));
+        Ok(true)
     }
 }
 
@@ -62,18 +75,34 @@ fn postpone_without_descriptor<T: Default>(created: io::Result<T>, path: &Path) 
 }
 
 impl SyncPass {
-    fn sync(&self, context: &WalContext) -> Result<(), WalError> {
-        if self.files.len() > MAX_FILES_SYNCED_SINGLY && context.disk.syncfs_reports_errors() {
-            self.sync_together(context)
-        } else {
-            self.sync_singly(context)
+    fn step(&mut self, context: &WalContext) -> Result<(), WalError> {
+        if !self.is_urgent && context.is_sync_pass_urgent.load(Ordering::Relaxed) {
+            self.is_urgent = true;
+            add(&context.counters.urgent_sync_passes, 1);
         }
+        let turn = if self.is_urgent || self.files.is_empty() {
+            Turn::UNPACED
+        } else {
+            context.scheduler.turn(IoClass::Writeback)
+        };
+        if turn.step().is_some() {
+            return writeback::sync_step(context, &mut self.files, &turn);
+        }
+        if self.files.len() > MAX_FILES_SYNCED_SINGLY && context.disk.syncfs_reports_errors() {
+            self.sync_together(context)?;
+            self.files.clear();
+        }
+        while !self.files.is_empty() {
+            writeback::sync_step(context, &mut self.files, &turn)?;
+        }
+        Ok(())
     }
 
     fn sync_together(&self, context: &WalContext) -> Result<(), WalError> {
         let mut before = Vec::with_capacity(self.files.len());
         for file in &self.files {
             let writes = file.write_deferred().context("write", file.path())?;
+            file.writeback.clear_dirty();
             before.push((file, writes, file.name_state()));
         }
         context
@@ -82,40 +111,6 @@ impl SyncPass {
             .context("sync the file system of", &context.root)?;
         for (file, writes, names) in before {
             file.set_synced(writes);
-            file.set_names_durable(names.retirements);
-        }
-        Ok(())
-    }
-
-    fn sync_singly(&self, context: &WalContext) -> Result<(), WalError> {
-        // The names of a file are the directory entries that lead to it.
-        let mut unsynced_names: Vec<(&Arc<WalFile>, NameState)> = Vec::new();
-        for file in &self.files {
-            let names = file.name_state();
-            if !names.durable {
-                unsynced_names.push((file, names));
-            }
-            file.sync().context("sync", file.path())?;
-        }
-        let paths = unsynced_names.iter().map(|(file, _)| file.path());
-        for folder in all_folders(paths, &context.root) {
-            match context.cache.sync_dir(folder) {
-                // A directory may be deleted after its files were retired (see
-                // `GroupCommitWal::retire`). Retiring has synced their names already.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                    let mut in_folder = unsynced_names
-                        .iter()
-                        .filter(|(file, _)| file.path().starts_with(folder));
-                    if in_folder
-                        .any(|(file, names)| file.name_state().retirements == names.retirements)
-                    {
-                        return Err(error).context("sync directory", folder);
-                    }
-                }
-                other => other.context("sync directory", folder)?,
-            }
-        }
-        for (file, names) in unsynced_names {
             file.set_names_durable(names.retirements);
         }
         Ok(())

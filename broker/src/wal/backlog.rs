@@ -48,6 +48,8 @@ pub(super) enum Barrier {
 struct FileQueue {
     operations: VecDeque<(FileOperation, Ticket)>,
     bytes: u64,
+    /// Whether nobody waits for the last append.
+    is_catching_up: bool,
 }
 
 /// A file that has a queue is in exactly one place: in `arrived`, or, from `next_arrival` until
@@ -84,6 +86,7 @@ impl Backlog {
         });
         if let FileOperation::Append(append) = &operation {
             queue.bytes += append.data.len() as u64;
+            queue.is_catching_up = append.admission.is_catch_up;
         }
         queue.operations.push_back((operation, self.ticket.clone()));
     }
@@ -139,6 +142,11 @@ impl Backlog {
             }
             queue.operations.pop_front();
         }
+    }
+
+    /// Whether nobody waits for the appends of a file that needs a commit.
+    pub(super) fn is_catching_up(&mut self, file: &Arc<WalFile>) -> bool {
+        self.queue(file).is_catching_up
     }
 
     /// The bytes of all queued appends of a file.

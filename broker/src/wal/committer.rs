@@ -62,6 +62,7 @@ pub(super) struct Committer {
     next_id: u64,
     shutdown_waiter: Option<Completion>,
     pub(super) direct_syncs: DirectSyncs,
+    catch_ups: DirectSyncs,
     pub(super) pacing: Pacing,
     /// Tasks to run, in any order or at once. They come back through `finish`.
     pub(super) tasks: VecDeque<IoTask>,
@@ -85,6 +86,7 @@ impl Committer {
             next_id,
             shutdown_waiter: None,
             direct_syncs: DirectSyncs::default(),
+            catch_ups: DirectSyncs::for_catch_up(),
             tasks: VecDeque::new(),
             jobs: JobSchedule::new(),
             workers: RoundWorkers::default(),
@@ -133,12 +135,14 @@ impl Committer {
     pub(super) fn step(&mut self) -> Result<StepResult, WalError> {
         self.route_arrivals();
         let result = self.begin_round()?;
-        self.direct_syncs.start(
-            &mut self.backlog,
-            &self.pacing,
-            self.reported_rounds,
-            &mut self.tasks,
-        );
+        for line in [&mut self.direct_syncs, &mut self.catch_ups] {
+            line.start(
+                &mut self.backlog,
+                &self.pacing,
+                self.reported_rounds,
+                &mut self.tasks,
+            );
+        }
         while let Some(barrier) = self.backlog.next_passed_barrier() {
             match barrier {
                 // A task that has failed closes the queue before it drops its tickets.
@@ -151,8 +155,9 @@ impl Committer {
         let is_closing = is_quiet && self.shutdown_waiter.is_some();
         let needs_sync_pass =
             result == StepResult::Blocked || (is_closing && !self.jobs.is_all_synced());
+        let is_short = self.pacing.is_bandwidth_short;
         self.jobs
-            .start(&self.context, &mut self.ring, needs_sync_pass);
+            .start(&self.context, &mut self.ring, needs_sync_pass, is_short);
         if is_closing && self.jobs.is_all_synced() {
             self.close_journal()?;
             self.shutdown_waiter.take().into_iter().for_each(notify);
@@ -170,6 +175,9 @@ impl Committer {
         while let Some(file) = self.backlog.next_arrival() {
             match self.backlog.need(&file) {
                 Need::Nothing => self.backlog.release(file),
+                Need::Commit(_) if self.journals && self.backlog.is_catching_up(&file) => {
+                    self.catch_ups.push(file);
+                }
                 Need::Commit(bytes) if self.is_bulk(&file, bytes) => self.direct_syncs.push(file),
                 Need::Commit(_) => self.for_round.push_back(file),
                 Need::Retirement if self.is_settled(&file) => {
@@ -219,10 +227,9 @@ impl Committer {
         let mut writeback_bytes = 0;
         if self.journals {
             self.add_entries(&mut round);
-            writeback_bytes = self.pacing.writeback_bytes;
+            writeback_bytes = self.context.options.writeback_bytes;
         }
-        self.jobs
-            .note_written(&self.context, &round.files, writeback_bytes);
+        self.jobs.note_written(&round.files, writeback_bytes);
         let counters = &self.context.counters;
         add(
             &counters.overlapping_rounds,
@@ -332,10 +339,12 @@ impl Committer {
                 }
             }
             IoTask::Group(task) => {
-                let files = self
-                    .direct_syncs
-                    .finish(task, &self.backlog, &mut self.tasks);
-                for synced in files {
+                let line = if task.is_catch_up() {
+                    &mut self.catch_ups
+                } else {
+                    &mut self.direct_syncs
+                };
+                for synced in line.finish(task, &self.backlog, &mut self.tasks) {
                     self.file_synced(synced);
                 }
             }

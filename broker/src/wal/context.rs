@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use chronik_base::io::disk::{Disk, DiskFile};
 
@@ -11,6 +11,7 @@ use super::handle_cache::HandleCache;
 use super::journal::progress::ProgressFile;
 use super::queue::{AdmissionControl, OperationQueue};
 use super::reserve_file::ReserveFile;
+use super::scheduler::IoScheduler;
 use super::shared_sync::SharedSync;
 use super::stats::WalCounters;
 use super::{IoContext, WalError, WalOptions};
@@ -35,7 +36,9 @@ pub(super) struct WalContext {
     /// Only one journal file is written at a time, so all share this.
     pub(super) journal_sync: SharedSync,
     pub(super) counters: WalCounters,
-    pub(super) queued_writebacks: AtomicUsize,
+    pub(super) scheduler: IoScheduler,
+    /// Whether commits wait for the running sync pass, or soon will.
+    pub(super) is_sync_pass_urgent: AtomicBool,
     full: AtomicBool,
     written_since_check: AtomicU64,
 }
@@ -58,7 +61,8 @@ impl WalContext {
             queue: OperationQueue::default(),
             journal_sync: SharedSync::default(),
             counters: WalCounters::default(),
-            queued_writebacks: AtomicUsize::new(0),
+            scheduler: IoScheduler::default(),
+            is_sync_pass_urgent: AtomicBool::new(false),
             full: AtomicBool::new(false),
             written_since_check: AtomicU64::new(0),
             disk,

@@ -4,6 +4,8 @@
 //! Files wait in a line, and are synced in *groups*, beside the commit rounds. A group first writes
 //! the pages of all its files, and only then syncs them. So the file system commits its own journal
 //! once for the group instead of several times. Decision 25 has the figures.
+//!
+//! Replicas that catch up have a line of their own, whose groups are written as background I/O.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,9 +15,10 @@ use chronik_base::io::disk::PageWrite;
 use super::backlog::{Backlog, Need, Ticket};
 use super::context::WalContext;
 use super::disk_load::Pacing;
-use super::file::{Deferral, MAX_FILES_SYNCED_SINGLY, WalFile};
+use super::file::{MAX_FILES_SYNCED_SINGLY, WalFile, WriteMode};
 use super::file_appends::FileAppends;
 use super::messages::IoTask;
+use super::scheduler::IoClass;
 use super::stats::add;
 use super::{IoContext, WalError, writeback};
 
@@ -69,6 +72,8 @@ enum Stage {
     Sync,
     /// For a group of one file, which waits for no other.
     WriteAndSync,
+    /// Both in the scheduler's steps, for a whole group of replicas that catch up.
+    CatchUp,
 }
 
 /// One stage for some files of a group.
@@ -83,23 +88,46 @@ impl GroupTask {
         match self.stage {
             Stage::Write => {
                 self.files.iter_mut().try_for_each(|file| {
-                    write(context, file)?;
-                    write_pages(file, PageWrite::Start)
+                    write(context, file, WriteMode::Whole)?;
+                    file.file().write_pages(PageWrite::START_ALL)
                 })?;
                 let mut files = self.files.iter();
-                files.try_for_each(|file| write_pages(file, PageWrite::Wait))
+                files.try_for_each(|file| file.file().write_pages(PageWrite::Wait))
             }
             Stage::Sync => self.files.iter().try_for_each(|file| sync(context, file)),
             Stage::WriteAndSync => self.files.iter_mut().try_for_each(|file| {
-                write(context, file)?;
+                write(context, file, WriteMode::Whole)?;
                 sync(context, file)
             }),
+            Stage::CatchUp => self.catch_up(context),
         }
     }
 
-    /// The bytes that the task has made durable.
+    fn catch_up(&mut self, context: &WalContext) -> Result<(), WalError> {
+        for file in &mut self.files {
+            write(context, file, WriteMode::InPieces)?;
+        }
+        let accepted = || self.files.iter().filter(|it| !it.is_refused());
+        let mut unsynced: Vec<_> = accepted().map(|it| it.file().clone()).collect();
+        while !unsynced.is_empty() {
+            let turn = context.scheduler.turn(IoClass::CatchUp);
+            writeback::sync_step(context, &mut unsynced, &turn)?;
+        }
+        for synced in accepted() {
+            if let SyncedFile::Appended(appends) = synced {
+                note_synced(context, appends);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn is_catch_up(&self) -> bool {
+        self.stage == Stage::CatchUp
+    }
+
+    /// The bytes that the task has made durable, unless nobody waits for them.
     pub(super) fn synced_bytes(&self) -> u64 {
-        if self.stage == Stage::Write {
+        if matches!(self.stage, Stage::Write | Stage::CatchUp) {
             0
         } else {
             self.files.iter().map(SyncedFile::bytes).sum()
@@ -107,21 +135,11 @@ impl GroupTask {
     }
 }
 
-fn write(context: &WalContext, file: &mut SyncedFile) -> Result<(), WalError> {
+fn write(context: &WalContext, file: &mut SyncedFile, mode: WriteMode) -> Result<(), WalError> {
     match file {
-        SyncedFile::Appended(appends) => appends.write(context, Deferral::Forbidden),
+        SyncedFile::Appended(appends) => appends.write(context, mode),
         SyncedFile::Retired { .. } => Ok(()),
     }
-}
-
-fn write_pages(synced: &SyncedFile, step: PageWrite) -> Result<(), WalError> {
-    let file = synced.file();
-    let Some(handle) = file.handle_if_open() else {
-        return Ok(());
-    };
-    file.syncs
-        .run(|| handle.write_pages(step))
-        .context("sync", file.path())
 }
 
 fn sync(context: &WalContext, synced: &SyncedFile) -> Result<(), WalError> {
@@ -135,11 +153,15 @@ fn sync(context: &WalContext, synced: &SyncedFile) -> Result<(), WalError> {
     };
     let counters = &context.counters;
     counters.time_fsync(sync).context("sync", file.path())?;
-    add(&counters.directly_synced_bytes, appends.bytes);
-    if appends.pass_step(context.options.writeback_bytes) {
-        writeback::evict_old_pages(context, file, appends.start + appends.bytes);
-    }
+    note_synced(context, appends);
     Ok(())
+}
+
+fn note_synced(context: &WalContext, appends: &FileAppends) {
+    add(&context.counters.directly_synced_bytes, appends.bytes);
+    if appends.pass_step(context.options.writeback_bytes) {
+        writeback::evict_old_pages(context, &appends.file, appends.start + appends.bytes);
+    }
 }
 
 struct Group {
@@ -161,9 +183,17 @@ pub(super) struct DirectSyncs {
     /// What was synced since the last group began.
     synced_bytes: u64,
     is_gathering: bool,
+    is_for_catch_up: bool,
 }
 
 impl DirectSyncs {
+    pub(super) fn for_catch_up() -> Self {
+        Self {
+            is_for_catch_up: true,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.line.is_empty() && self.groups.is_empty()
     }
@@ -201,7 +231,7 @@ impl DirectSyncs {
         if self.line.is_empty() || self.groups.len() >= MAX_GROUPS {
             return false;
         }
-        if !pacing.is_bandwidth_short || backlog.has_barriers() {
+        if self.is_for_catch_up || !pacing.is_bandwidth_short || backlog.has_barriers() {
             return true;
         }
         let bytes = self.bytes_in_line(backlog, pacing.group_bytes);
@@ -228,6 +258,7 @@ impl DirectSyncs {
             }
             let bytes: u64 = files.iter().map(SyncedFile::bytes).sum();
             let (stage, count) = match files.len() {
+                _ if self.is_for_catch_up => (Stage::CatchUp, 1),
                 1 => (Stage::WriteAndSync, 1),
                 _ => (Stage::Write, bytes.div_ceil(SHARE_BYTES) as usize),
             };

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::WalOptions;
 use super::file::MAX_FILES_SYNCED_SINGLY;
+use super::scheduler::StepLimits;
 
 /// The most rounds that are written to the journal at once.
 pub(super) const MAX_ROUNDS: usize = 4;
@@ -51,8 +52,8 @@ pub(super) struct Pacing {
     pub(super) group_files: usize,
     /// How long a group may wait for more appends.
     pub(super) gathering: Duration,
-    /// A busy file is written back each time it has grown by this much.
-    pub(super) writeback_bytes: u64,
+    /// For background I/O. `None` until the disk's latency is known.
+    pub(super) step_limits: Option<StepLimits>,
 }
 
 impl Pacing {
@@ -65,7 +66,7 @@ impl Pacing {
             group_bytes: u64::MAX,
             group_files: options.open_files.clamp(1, MAX_FILES_SYNCED_SINGLY),
             gathering: Duration::ZERO,
-            writeback_bytes: options.writeback_bytes,
+            step_limits: None,
         }
     }
 }
@@ -78,6 +79,7 @@ struct Window {
     congested: Duration,
     lowest_latency: Option<Duration>,
     was_journal_full: bool,
+    has_paced_io: bool,
 }
 
 pub(super) struct DiskLoad {
@@ -91,6 +93,7 @@ pub(super) struct DiskLoad {
     /// In bytes per second.
     highest_rate: f64,
     congested_windows: u32,
+    paced_turns: u64,
     /// While bandwidth is short: when the journal is tried again.
     next_trial: Option<Instant>,
     last_trial: Option<Instant>,
@@ -109,6 +112,7 @@ impl DiskLoad {
             latency: None,
             highest_rate: 0.0,
             congested_windows: 0,
+            paced_turns: 0,
             next_trial: None,
             last_trial: None,
             trial_interval: FIRST_TRIAL,
@@ -120,15 +124,23 @@ impl DiskLoad {
         window.bytes += bytes;
         let latency = self.latency.map_or(took, |latency| latency.min(took));
         self.latency = Some(latency);
+        // Background I/O delays rounds by a step, although it uses only the spare bandwidth.
+        let limits = self.pacing.step_limits.filter(|_| window.has_paced_io);
+        let step_time = limits.map_or(Duration::ZERO, StepLimits::time);
         if bytes < LARGE_ROUND_BYTES {
             window.lowest_latency = Some(window.lowest_latency.map_or(took, |it| it.min(took)));
-        } else if took >= CONGESTED_LATENCIES * latency {
+        } else if took >= CONGESTED_LATENCIES * latency + step_time {
             window.congested += took;
         }
     }
 
     pub(super) fn record_direct_sync(&mut self, bytes: u64) {
         self.window.bytes += bytes;
+    }
+
+    /// Takes the scheduler's count of paced turns.
+    pub(super) fn record_paced_turns(&mut self, turns: u64) {
+        self.window.has_paced_io |= std::mem::replace(&mut self.paced_turns, turns) != turns;
     }
 
     /// Notes that rounds wait until a sync pass has freed the journal.
@@ -196,7 +208,6 @@ impl DiskLoad {
         };
         let bytes_in =
             |time: Duration| (self.highest_rate.max(MIN_BANDWIDTH) * time.as_secs_f64()) as u64;
-        let step = self.unmeasured.writeback_bytes;
         let is_fast = latency < FAST_DISK_LATENCY;
         let mut pacing = Pacing {
             // On a fast disk a round is slow only because of its bytes, which overlapping doesn't
@@ -208,7 +219,10 @@ impl DiskLoad {
             },
             group_bytes: bytes_in((12 * latency).max(Duration::from_millis(10))),
             gathering: (3 * latency).min(Duration::from_millis(20)),
-            writeback_bytes: if is_fast { step } else { step / 2 },
+            step_limits: Some(StepLimits::new(
+                latency,
+                (MIN_BANDWIDTH * 2.0 * latency.as_secs_f64()) as u64,
+            )),
             ..self.unmeasured
         };
         if self.next_trial.is_some() {
@@ -222,6 +236,8 @@ impl DiskLoad {
             pacing.direct_bytes = pacing.direct_bytes.min(even);
             // Larger rounds show better which files are busy.
             pacing.rounds = 1;
+            // A step waits behind a group, and would get too small a share.
+            pacing.step_limits = Some(StepLimits::new(latency, pacing.group_bytes));
         }
         pacing
     }

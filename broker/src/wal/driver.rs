@@ -1,7 +1,6 @@
 //! Runs the committer and its background jobs: as a task, or step by step. `threads` has the way
 //! of a real node.
 
-use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc;
@@ -12,10 +11,13 @@ use parking_lot::Mutex;
 
 use super::committer::{Committer, StepResult};
 use super::context::WalContext;
+use super::disk_load::MAX_ROUNDS;
 use super::file::WalFile;
+use super::job_queue::JobQueue;
 use super::journal::ring::JournalRing;
-use super::messages::{BackgroundJob, Completion, Operation};
+use super::messages::{Completion, Operation};
 use super::reserve_file::ReserveFile;
+use super::scheduler::Step;
 use super::{Durability, IoContext, OnFatal, RoundDelay, WalError, WalOptions, recovery};
 
 /// Replays the journal and opens it for new appends.
@@ -82,7 +84,7 @@ impl WorkerContext {
 pub struct Stepper {
     context: Arc<WalContext>,
     committer: Committer,
-    jobs: VecDeque<BackgroundJob>,
+    jobs: JobQueue,
     taken: Vec<Operation>,
     closed: bool,
 }
@@ -92,7 +94,7 @@ impl Stepper {
         Self {
             context,
             committer,
-            jobs: VecDeque::new(),
+            jobs: JobQueue::default(),
             taken: Vec::new(),
             closed: false,
         }
@@ -114,7 +116,7 @@ impl Stepper {
         self.context.queue.take_all(&mut self.taken);
         self.committer.enqueue(&mut self.taken);
         let result = self.committer.step()?;
-        self.jobs.append(&mut self.committer.jobs.due);
+        self.jobs.extend(self.committer.jobs.due.drain(..));
         self.closed |= result == StepResult::Closed;
         // No time passes between two steps, so a group waits for more appends only until the next.
         let is_gathering = self.committer.direct_syncs.is_gathering();
@@ -136,18 +138,30 @@ impl Stepper {
         Ok(true)
     }
 
-    #[cfg(test)]
-    pub(super) fn pacing(&mut self) -> &mut super::disk_load::Pacing {
-        &mut self.committer.pacing
+    /// Draws all that a real node decides by its measurements and its cores. No guarantee may depend
+    /// on it.
+    pub(super) fn draw_pacing(&mut self, random: &Rng) {
+        let direct_sync_bytes = self.context.options.direct_sync_bytes as u64;
+        let pacing = &mut self.committer.pacing;
+        pacing.is_bandwidth_short = random.below(4) == 0;
+        pacing.direct_bytes = (direct_sync_bytes >> random.below(3)).max(1);
+        pacing.rounds = 1 + random.below(MAX_ROUNDS as u64) as usize;
+        pacing.group_bytes = 1 + random.below(20_000);
+        self.committer.workers.simulated_shares = random.below(4) as usize;
+        let step = (random.below(4) > 0).then(|| Step {
+            bytes: 512 << random.below(6),
+            files: 1 + random.below(8) as usize,
+        });
+        self.context.scheduler.set_fixed_step(step);
     }
 
-    /// Runs the next background job. Returns false if there is none. An error is fatal.
+    /// Does the next step of the background jobs. Returns false if there is none. An error is fatal.
     pub fn run_job(&mut self) -> Result<bool, WalError> {
-        let Some(mut job) = self.jobs.pop_front() else {
+        let Some(mut job) = self.jobs.pop() else {
             return Ok(false);
         };
-        if let Some(result) = job.run(&self.context)? {
-            self.context.queue.push(Operation::JobFinished(result));
+        if !job.step(&self.context)? {
+            self.jobs.push(job);
         }
         Ok(true)
     }
@@ -245,9 +259,13 @@ impl WalTask {
         }
     }
 
-    /// Runs most of the waiting tasks, in a random order. The others overlap with the next step.
+    /// Runs most of the waiting tasks, in a random order. The others overlap with the next step,
+    /// and so do the background jobs.
     fn step(&self, random: &Rng) -> Result<bool, WalError> {
         let mut stepper = self.stepper.lock();
+        if random.below(16) == 0 {
+            stepper.draw_pacing(random);
+        }
         let mut has_progressed = stepper.begin()?;
         while !stepper.committer.tasks.is_empty() {
             has_progressed = true;
@@ -256,7 +274,10 @@ impl WalTask {
             }
             stepper.run_task(random.u64() as usize)?;
         }
-        Ok(has_progressed || stepper.run_job()?)
+        if !has_progressed || random.below(2) == 0 {
+            has_progressed |= stepper.run_job()?;
+        }
+        Ok(has_progressed)
     }
 
     /// Runs rounds and jobs until `operation` is complete.

@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-use chronik_base::io::disk::{DiskFile, OpenMode, ReadAt, is_full_error, is_out_of_descriptors};
+use chronik_base::io::disk::{
+    DiskFile, OpenMode, PageWrite, ReadAt, is_full_error, is_out_of_descriptors,
+};
 use foldhash::quality::FixedState;
 use parking_lot::{Mutex, RwLock, RwLockUpgradableReadGuard};
 
@@ -16,6 +18,7 @@ use super::deferred_writes::{DeferredWrites, Slices, parts};
 use super::handle_cache::{CachedFile, EvictionPolicy, HandleCache};
 use super::journal::{FileId, Position};
 use super::reserve_file::{DeferringFile, ReserveFile, disk_space_for};
+use super::scheduler::MIN_STEP_BYTES;
 use super::shared_sync::SharedSync;
 use super::writeback_state::WritebackState;
 use super::{Append, FlushListener, IoContext, Refusal, WalError};
@@ -25,9 +28,9 @@ use super::{Append, FlushListener, IoContext, Refusal, WalError};
 /// more CPU time.
 const WRITE_UNIT_BYTES: u64 = 64 << 10;
 
-/// Up to this number, unsynced files are synced one by one. For more files, one `syncfs` is faster
-/// (500 files with one append each: 50 ms instead of 1,000 ms), although it also writes the data of
-/// other processes.
+/// Up to this number, unsynced files are synced one by one. If more must be synced at once, one
+/// `syncfs` is faster (500 files with one append each: 50 ms instead of 1,000 ms), although it also
+/// writes the data of other processes.
 pub(crate) const MAX_FILES_SYNCED_SINGLY: usize = 64;
 
 /// Write access to a file. It excludes other writers, but not readers.
@@ -56,7 +59,7 @@ pub struct WalFile {
     deferred: RwLock<DeferredWrites>,
     /// Never held while the disk is used.
     state: Mutex<FileState>,
-    pub(super) syncs: SharedSync,
+    syncs: SharedSync,
     /// Used only by the committer, and by the task to which it has given the file.
     pub(super) commit: Mutex<CommitState>,
 }
@@ -127,11 +130,15 @@ impl CommitState {
     }
 }
 
-/// Whether the end of a write may be deferred.
+/// How appends are written to their file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Deferral {
-    Allowed,
-    Forbidden,
+pub(super) enum WriteMode {
+    /// The end may be deferred.
+    Deferring,
+    Whole,
+    /// The kernel may cache a write in one folio, which it writes back as a whole. So these writes
+    /// are no larger than the scheduler's steps.
+    InPieces,
 }
 
 impl WalFile {
@@ -245,12 +252,25 @@ impl WalFile {
         &self,
         appends: &[Append],
         Range { start, end }: Range<u64>,
-        deferral: Deferral,
+        mode: WriteMode,
     ) -> Result<Option<Refusal>, WalError> {
         let _ordinary_write = self.reserve_file.begin_write();
         let mut deferred = self.deferred.upgradable_read();
-        if deferral == Deferral::Forbidden {
-            return self.write_now(&mut deferred, appends, start..end, start);
+        if mode != WriteMode::Deferring {
+            let mut from = start;
+            loop {
+                let piece_end = (from + 1).next_multiple_of(MIN_STEP_BYTES);
+                let to = if mode == WriteMode::Whole {
+                    end
+                } else {
+                    end.min(piece_end)
+                };
+                let refusal = self.write_now(&mut deferred, appends, from..to, start)?;
+                if refusal.is_some() || to == end {
+                    return Ok(refusal);
+                }
+                from = to;
+            }
         }
         let last_unit = end - end % WRITE_UNIT_BYTES;
         if last_unit <= start {
@@ -294,6 +314,7 @@ impl WalFile {
         } else {
             deferred.start()
         };
+        let end = range.end;
         let new = parts(appends, range).map(|(_, part)| part);
         let all: Slices<'_> = deferred.slices().chain(new).map(IoSlice::new).collect();
         let written = handle.write_all_at(&all, from);
@@ -313,6 +334,7 @@ impl WalFile {
             }
             other => {
                 other.context("write", path)?;
+                self.writeback.add_dirty(from..end);
                 self.clear_deferred(deferred);
                 Ok(None)
             }
@@ -360,6 +382,7 @@ impl WalFile {
             let all: Slices<'_> = deferred.slices().map(IoSlice::new).collect();
             handle.write_all_at(&all, deferred.start())?;
             drop(all);
+            self.writeback.add_dirty(deferred.start()..deferred.end());
             self.clear_deferred(&mut deferred);
         }
         Ok(self.state.lock().writes)
@@ -376,7 +399,11 @@ impl WalFile {
 
     /// Makes all writes so far durable, deferred ones included, but not the file's name.
     pub(super) fn sync(&self) -> io::Result<()> {
-        let writes = self.write_deferred()?;
+        self.sync_writes(self.write_deferred()?)
+    }
+
+    /// Makes the writes durable that `write_deferred` has counted.
+    pub(super) fn sync_writes(&self, writes: u64) -> io::Result<()> {
         let handle = {
             let state = self.state.lock();
             if state.synced >= writes {
@@ -394,9 +421,19 @@ impl WalFile {
                 opened => opened?,
             },
         };
+        self.writeback.clear_dirty();
         self.syncs.run(|| handle.sync_data())?;
         self.set_synced(writes);
         Ok(())
+    }
+
+    /// Does nothing if the file is closed, because it is synced then.
+    pub(super) fn write_pages(&self, step: PageWrite) -> Result<(), WalError> {
+        let Some(handle) = self.handle_if_open() else {
+            return Ok(());
+        };
+        let written = self.syncs.run(|| handle.write_pages(step));
+        written.context("write back", &self.path)
     }
 
     pub(super) fn has_unsynced_writes(&self) -> bool {

@@ -6,7 +6,7 @@ use smallvec::{SmallVec, smallvec};
 
 use super::backlog::Ticket;
 use super::context::WalContext;
-use super::file::{Deferral, WalFile};
+use super::file::{WalFile, WriteMode};
 use super::stats::add;
 use super::{Append, Refusal, WalError};
 
@@ -71,11 +71,7 @@ impl FileAppends {
 
     /// Writes the appends to the file, through the page cache. Refuses them if the disk is full or
     /// no file descriptor is free.
-    pub(super) fn write(
-        &mut self,
-        context: &WalContext,
-        deferral: Deferral,
-    ) -> Result<(), WalError> {
+    pub(super) fn write(&mut self, context: &WalContext, mode: WriteMode) -> Result<(), WalError> {
         self.refusal = if context.check_full()? {
             Some(Refusal::DiskFull(self.file.path().to_owned()))
         } else {
@@ -86,7 +82,7 @@ impl FileAppends {
                 context.check_in_place()?;
             }
             let range = self.start..self.start + self.bytes;
-            self.file.write(&self.appends, range, deferral)?
+            self.file.write(&self.appends, range, mode)?
         };
         let mut commit = self.file.commit.lock();
         if self.is_refused() {

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::context::WalContext;
 use super::file::{MAX_FILES_SYNCED_SINGLY, WalFile};
@@ -9,7 +10,6 @@ use super::file_appends::FileAppends;
 use super::journal::ring::JournalRing;
 use super::messages::{BackgroundJob, Completion, JobResult, SyncPass, notify};
 use super::stats::add;
-use super::writeback::WritebackSchedule;
 
 pub(super) struct JobSchedule {
     /// Files with appends since the last sync pass began.
@@ -17,7 +17,6 @@ pub(super) struct JobSchedule {
     /// Number of files in the running sync pass, if there is one.
     syncing_files: Option<usize>,
     sync_waiters: Vec<Completion>,
-    writebacks: WritebackSchedule,
     /// Whether the reserve file is being created, and the journal generation of the last attempt.
     creating_reserve_file: bool,
     reserve_file_tried_in: u64,
@@ -31,7 +30,6 @@ impl JobSchedule {
             dirty: Vec::new(),
             syncing_files: None,
             sync_waiters: Vec::new(),
-            writebacks: WritebackSchedule::new(),
             creating_reserve_file: false,
             reserve_file_tried_in: 0,
             due: VecDeque::new(),
@@ -52,21 +50,18 @@ impl JobSchedule {
         self.sync_waiters.push(done);
     }
 
-    /// Notes that a round has written to these files. They are written back in steps of
+    /// Notes that a round has written to these files. Each is written back whenever it has grown by
     /// `writeback_bytes`.
-    pub(super) fn note_written(
-        &mut self,
-        context: &WalContext,
-        round: &[FileAppends],
-        writeback_bytes: u64,
-    ) {
+    pub(super) fn note_written(&mut self, round: &[FileAppends], writeback_bytes: u64) {
         for appends in round.iter().filter(|appends| !appends.is_refused()) {
-            if !std::mem::replace(&mut appends.file.commit.lock().dirty, true) {
-                self.dirty.push(appends.file.clone());
+            let file = &appends.file;
+            if !std::mem::replace(&mut file.commit.lock().dirty, true) {
+                self.dirty.push(file.clone());
+            }
+            if appends.pass_step(writeback_bytes) && file.writeback.try_mark_queued() {
+                self.due.push_back(BackgroundJob::WriteBack(file.clone()));
             }
         }
-        self.writebacks
-            .start(context, round, writeback_bytes, &mut self.due);
     }
 
     pub(super) fn finish(
@@ -87,13 +82,19 @@ impl JobSchedule {
         }
     }
 
-    /// Starts the jobs that are due. With `needs_sync_pass`, a sync pass is.
+    /// Starts the jobs that are due. With `needs_sync_pass`, a sync pass is, and something waits
+    /// for it.
     pub(super) fn start(
         &mut self,
         context: &WalContext,
         ring: &mut JournalRing,
         needs_sync_pass: bool,
+        is_bandwidth_short: bool,
     ) {
+        let is_urgent = needs_sync_pass
+            || ring.is_running_out()
+            || (is_bandwidth_short && ring.needs_sync_pass());
+        (context.is_sync_pass_urgent).store(is_urgent, Ordering::Relaxed);
         let many_open = self.dirty.len() >= (context.options.open_files / 2).max(1);
         // Filling another journal file with zeros costs more than syncing a few files.
         let reuses_file =
@@ -111,10 +112,10 @@ impl JobSchedule {
             }
             self.due.push_back(BackgroundJob::Sync(SyncPass {
                 files,
+                is_urgent: false,
                 upto: ring.end(),
                 waiters: std::mem::take(&mut self.sync_waiters),
             }));
-            self.writebacks.start_all(&mut self.due);
         }
         if !reuses_file && let Some((path, bytes)) = ring.next_file_to_prepare() {
             self.due

@@ -51,7 +51,7 @@ impl IoTask {
 /// A job for the background thread.
 pub(super) enum BackgroundJob {
     Sync(SyncPass),
-    /// Writes a busy file's dirty pages to the disk, so that the next sync pass finds few.
+    /// Writes a busy file's dirty pages to the disk, so that they take no memory.
     WriteBack(Arc<WalFile>),
     /// Creates a journal file with this path and size.
     PrepareJournalFile(PathBuf, u64),
@@ -72,7 +72,10 @@ pub(super) enum JobResult {
 /// they need no replay.
 #[derive(Default)]
 pub(super) struct SyncPass {
+    /// Those that are not synced yet.
     pub(super) files: Vec<Arc<WalFile>>,
+    /// Whether it has stopped to take turns, because commits would soon have to wait for it.
+    pub(super) is_urgent: bool,
     pub(super) upto: Position,
     pub(super) waiters: Vec<Completion>,
 }

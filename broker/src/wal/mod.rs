@@ -17,7 +17,8 @@
 //! - `file`, `deferred_writes`, `writeback_state` and `shared_sync`: a file, its unwritten end, its
 //!   cached pages and its syncs
 //! - `journal`, `journal::ring` and `journal::progress`: the journal's format, and its files
-//! - `job_schedule`, `background` and `writeback`: syncing journalled files
+//! - `job_schedule`, `job_queue`, `background` and `writeback`: syncing journalled files
+//! - `scheduler`: when that, and all other background I/O of the data directory, may use the disk
 //! - `reserve_file`: disk space for deferred writes
 //! - `recovery`: replay, and damage to the journal
 //! - `threads`, `io_threads`, `round_workers` and `driver`: what runs the committer
@@ -37,6 +38,7 @@ mod file_appends;
 mod handle_cache;
 mod inline_commit;
 mod io_threads;
+mod job_queue;
 mod job_schedule;
 pub mod journal;
 mod messages;
@@ -46,6 +48,7 @@ mod recovery;
 mod reserve_file;
 mod round;
 mod round_workers;
+mod scheduler;
 mod shared_sync;
 mod stats;
 #[cfg(test)]
@@ -55,12 +58,13 @@ mod writeback;
 mod writeback_state;
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak, mpsc};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::io::disk::Disk;
+use chronik_base::io::disk::{Disk, ReadAt};
 use chronik_base::io::rng::Rng;
 use tokio::runtime::Runtime;
 use tokio::sync::OwnedSemaphorePermit;
@@ -74,6 +78,7 @@ pub use self::file::WalFile;
 use self::messages::{Completion, Operation};
 pub use self::pinned_file::PinnedFile;
 pub use self::recovery::{JournalFinding, check_journal};
+pub(crate) use self::scheduler::{IoClass, IoScheduler, Step};
 pub use self::stats::{FSYNC_BUCKETS_US, WalStats};
 use self::threads::WalThreads;
 
@@ -102,8 +107,8 @@ pub struct WalOptions {
     /// A file with at least this many queued bytes is synced directly instead of being journalled.
     /// While the disk's bandwidth is short, fewer are enough.
     pub direct_sync_bytes: usize,
-    /// A file is written back in the background each time it has grown by this much, or by a part
-    /// of it on a slow disk. 0 disables that; [`Durability::Os`] leaves it to the kernel.
+    /// A file is written back in the background each time it has grown by this much. 0 disables
+    /// that; [`Durability::Os`] leaves it to the kernel.
     pub writeback_bytes: u64,
     /// Maximum number of bytes that are in the journal and not yet in their files. The reserve file
     /// keeps as much disk space for them. 0 disables deferred writes; [`Durability::Os`] never
@@ -202,8 +207,9 @@ pub struct Append {
 #[derive(Debug)]
 pub struct Admission {
     _permit: Option<OwnedSemaphorePermit>,
-    /// Boxed, so that other appends stay small.
-    _mirror_permit: Option<Box<OwnedSemaphorePermit>>,
+    /// For appends that may use only a part of the queue. Boxed, so that the others stay small.
+    _part_permit: Option<Box<OwnedSemaphorePermit>>,
+    is_catch_up: bool,
 }
 
 impl Admission {
@@ -211,7 +217,8 @@ impl Admission {
     pub const fn unbounded() -> Self {
         Self {
             _permit: None,
-            _mirror_permit: None,
+            _part_permit: None,
+            is_catch_up: false,
         }
     }
 }
@@ -365,6 +372,35 @@ impl GroupCommitWal {
         self.context.admission_control.admit_mirrored(bytes).await
     }
 
+    /// Like `admit`, for an append that no acknowledgement to a client waits for. It is committed as
+    /// background I/O.
+    pub async fn admit_catch_up(&self, bytes: usize) -> Admission {
+        self.context.admission_control.admit_catch_up(bytes).await
+    }
+
+    /// The scheduler for all background I/O in the WAL's data directory.
+    pub(crate) fn scheduler(&self) -> &IoScheduler {
+        &self.context.scheduler
+    }
+
+    /// Brings a range of a file into the page cache while background I/O is paced, so that the read
+    /// which follows does not delay commits. Leaves small ranges, and any error, to that read. Blocks.
+    pub(crate) fn load_in_steps(&self, class: IoClass, file: &WalFile, range: Range<u64>) {
+        let scheduler = self.scheduler();
+        let is_large = |step: Step| range.end.saturating_sub(range.start) > step.bytes / 2;
+        if !scheduler.step().is_some_and(is_large)
+            || file.read_cached_at(&mut [0], range.end - 1).is_ok()
+        {
+            return;
+        }
+        let loaded = scheduler.in_steps(class, range, |part| {
+            (file.handle()?).load(part.start, (part.end - part.start) as usize)
+        });
+        if let Err(error) = loaded {
+            tracing::debug!(path = %file.path().display(), %error, "a read is not paced");
+        }
+    }
+
     /// Whether appends are refused because the disk is full or its free space is below
     /// `reserve_bytes`.
     pub fn is_full(&self) -> bool {
@@ -458,9 +494,9 @@ impl GroupCommitWal {
     }
 
     pub fn stats(&self) -> WalStats {
-        self.context
-            .counters
-            .read(self.context.admission_control.held())
+        let context = &self.context;
+        let queue_bytes = context.admission_control.held();
+        (context.counters).read(queue_bytes, context.scheduler.paced_turns())
     }
 
     fn wait_for(&self, operation: impl FnOnce(Completion) -> Operation) -> Result<(), WalError> {

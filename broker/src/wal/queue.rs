@@ -236,12 +236,17 @@ impl OperationQueue {
     }
 }
 
+const MIRROR_DIVISOR: u32 = 2;
+const CATCH_UP_DIVISOR: u32 = 8;
+
 /// Limits the bytes that are admitted and not yet committed.
 pub(super) struct AdmissionControl {
     permits: Arc<Semaphore>,
     limit: u32,
     /// Half as many permits, which mirrors need besides (mirroring rule 11).
     mirror_permits: Arc<Semaphore>,
+    /// An eighth as many, which replicas that catch up need besides. A barrier waits for their appends.
+    catch_up_permits: Arc<Semaphore>,
 }
 
 impl AdmissionControl {
@@ -250,7 +255,8 @@ impl AdmissionControl {
         Self {
             permits: Arc::new(Semaphore::new(limit as usize)),
             limit,
-            mirror_permits: Arc::new(Semaphore::new(limit.div_ceil(2) as usize)),
+            mirror_permits: Arc::new(Semaphore::new(limit.div_ceil(MIRROR_DIVISOR) as usize)),
+            catch_up_permits: Arc::new(Semaphore::new(limit.div_ceil(CATCH_UP_DIVISOR) as usize)),
         }
     }
 
@@ -260,19 +266,33 @@ impl AdmissionControl {
         let permit = self.permits.clone().acquire_many_owned(bytes).await;
         Admission {
             _permit: Some(permit.expect("the semaphore is never closed")),
-            _mirror_permit: None,
+            ..Admission::unbounded()
         }
     }
 
     /// Like `admit`, but all such appends together count for at most half of the queue.
     pub(super) async fn admit_mirrored(&self, bytes: usize) -> Admission {
+        self.admit_to_part(&self.mirror_permits, MIRROR_DIVISOR, bytes)
+            .await
+    }
+
+    /// Like `admit`, but all such appends together count for at most an eighth of the queue.
+    pub(super) async fn admit_catch_up(&self, bytes: usize) -> Admission {
+        let admission = self.admit_to_part(&self.catch_up_permits, CATCH_UP_DIVISOR, bytes);
+        Admission {
+            is_catch_up: true,
+            ..admission.await
+        }
+    }
+
+    async fn admit_to_part(&self, part: &Arc<Semaphore>, divisor: u32, bytes: usize) -> Admission {
         let bytes = u32::try_from(bytes)
             .unwrap_or(u32::MAX)
-            .min(self.limit.div_ceil(2));
-        let permit = self.mirror_permits.clone().acquire_many_owned(bytes).await;
+            .min(self.limit.div_ceil(divisor));
+        let permit = part.clone().acquire_many_owned(bytes).await;
         let permit = permit.expect("the semaphore is never closed");
         Admission {
-            _mirror_permit: Some(Box::new(permit)),
+            _part_permit: Some(Box::new(permit)),
             ..self.admit(bytes as usize).await
         }
     }

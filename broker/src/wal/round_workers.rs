@@ -11,7 +11,7 @@ use std::thread::JoinHandle;
 
 use super::WalError;
 use super::context::WalContext;
-use super::file::Deferral;
+use super::file::WriteMode;
 use super::file_appends::FileAppends;
 
 /// A share has at least the work of so many files, which is about ten times that of waking a thread.
@@ -32,7 +32,7 @@ impl Work {
         match self {
             Self::Write => files
                 .iter_mut()
-                .try_for_each(|it| it.write(context, Deferral::Allowed)),
+                .try_for_each(|it| it.write(context, WriteMode::Deferring)),
             Self::Report => {
                 files.drain(..).for_each(|it| it.report(context));
                 Ok(())
@@ -51,6 +51,9 @@ struct Share {
 #[derive(Default)]
 pub(super) struct RoundWorkers {
     threads: Vec<Sender<Share>>,
+    /// For the simulation: every round has up to so many shares, which the committer does one after
+    /// the other.
+    pub(super) simulated_shares: usize,
 }
 
 impl RoundWorkers {
@@ -80,7 +83,7 @@ impl RoundWorkers {
 
     fn shares(&self, files: &[FileAppends]) -> usize {
         if self.threads.is_empty() {
-            return 1;
+            return self.simulated_shares.min(files.len()).max(1);
         }
         let bytes: u64 = files.iter().map(|it| it.bytes).sum();
         let shares = (files.len() as u64 + bytes / BYTES_PER_FILE) / SHARE_FILES;
@@ -119,6 +122,13 @@ impl RoundWorkers {
         // The files of a directory stay together, so that their log gets one report at a time.
         for appends in files.drain(..) {
             shares[appends.file.directory_hash as usize % count].push(appends);
+        }
+        if self.threads.is_empty() {
+            return shares.into_iter().try_for_each(|mut share| {
+                let result = work.run(context, &mut share);
+                files.append(&mut share);
+                result
+            });
         }
         files.append(&mut shares.swap_remove(0));
         shares.retain(|share| !share.is_empty());

@@ -31,6 +31,10 @@ pub struct WalStats {
     pub refused: u64,
     /// Background passes that synced files.
     pub sync_passes: u64,
+    /// Those of them that ran at full speed beside commits, because the journal or the open files ran out.
+    pub urgent_sync_passes: u64,
+    /// Steps of background I/O that were paced.
+    pub paced_steps: u64,
     /// Number of fsyncs of the journal and direct syncs per bucket of [`FSYNC_BUCKETS_US`], not cumulative.
     pub fsyncs: [u64; FSYNC_BUCKETS_US.len() + 1],
     /// Their total duration in µs.
@@ -53,6 +57,7 @@ pub(super) struct WalCounters {
     pub(super) directly_synced_bytes: AtomicU64,
     pub(super) refused: AtomicU64,
     pub(super) sync_passes: AtomicU64,
+    pub(super) urgent_sync_passes: AtomicU64,
     fsyncs: [AtomicU64; FSYNC_BUCKETS_US.len() + 1],
     fsync_us: AtomicU64,
 }
@@ -75,7 +80,7 @@ impl WalCounters {
         Ok(())
     }
 
-    pub(super) fn read(&self, queue_bytes: u64) -> WalStats {
+    pub(super) fn read(&self, queue_bytes: u64, paced_steps: u64) -> WalStats {
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         WalStats {
             rounds: get(&self.rounds),
@@ -88,6 +93,8 @@ impl WalCounters {
             directly_synced_bytes: get(&self.directly_synced_bytes),
             refused: get(&self.refused),
             sync_passes: get(&self.sync_passes),
+            urgent_sync_passes: get(&self.urgent_sync_passes),
+            paced_steps,
             fsyncs: std::array::from_fn(|bucket| get(&self.fsyncs[bucket])),
             fsync_us: get(&self.fsync_us),
             queue_bytes,

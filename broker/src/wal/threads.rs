@@ -19,9 +19,10 @@ use super::direct_sync::MAX_TASKS;
 use super::disk_load::{DiskLoad, MAX_ROUNDS};
 use super::driver::WorkerContext;
 use super::io_threads::{IoThreads, TaskRunner};
+use super::job_queue::JobQueue;
 use super::messages::{BackgroundJob, IoTask, Operation};
 use super::stats::add;
-use super::{IoContext, OnFatal, WalError};
+use super::{Durability, IoContext, OnFatal, WalError};
 
 /// More bytes go to the commit thread, so that the event loop receives the next ones meanwhile. An
 /// event loop that only begins a round saves less, and takes a quarter of this.
@@ -29,6 +30,9 @@ const MAX_INLINE_BYTES: usize = 256 << 10;
 
 /// So many empty rounds measure the latency at the start, because a flood has no small rounds.
 const LATENCY_PROBES: usize = 4;
+
+/// The scheduler is told of commits at most once in this time.
+const COMMIT_NOTE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A moving average of times.
 #[derive(Default)]
@@ -62,6 +66,7 @@ struct CommitWorker {
     load: DiskLoad,
     /// When the next group of direct syncs stops waiting for more appends.
     gathering_until: Option<Instant>,
+    next_commit_note: Instant,
 }
 
 /// What a step leaves to do.
@@ -123,6 +128,7 @@ impl WalThreads {
                     sync_threads: IoThreads::new("wal-io", MAX_TASKS, runner),
                     load,
                     gathering_until: None,
+                    next_commit_note: Instant::now(),
                 }))),
                 worker: WorkerContext { context, on_fatal },
                 round_time: AverageTime::default(),
@@ -265,15 +271,27 @@ impl SharedState {
 
     fn advance(&self, worker: &mut CommitWorker) -> Result<StepResult, WalError> {
         let context = &self.worker.context;
+        (worker.load).record_paced_turns(context.scheduler.paced_turns());
+        let mut is_awaited = false;
         for operation in &worker.taken {
-            if let Operation::TaskFinished(task) = operation {
-                self.measure(&mut worker.load, task);
+            match operation {
+                Operation::TaskFinished(task) => self.measure(&mut worker.load, task),
+                Operation::Append(_, append) => is_awaited |= !append.admission.is_catch_up,
+                _ => {}
             }
         }
         let committer = &mut worker.committer;
         committer.enqueue(&mut worker.taken);
         let start = Instant::now();
         committer.pacing = worker.load.pacing(start);
+        if is_awaited
+            && start >= worker.next_commit_note
+            && context.options.durability == Durability::Fsync
+            && let Some(limits) = committer.pacing.step_limits
+        {
+            context.scheduler.note_commit(start, limits);
+            worker.next_commit_note = start + COMMIT_NOTE_INTERVAL;
+        }
         let is_short = &context.counters.is_bandwidth_short;
         is_short.store(committer.pacing.is_bandwidth_short, Ordering::Relaxed);
         if worker.gathering_until.is_some_and(|end| end <= start) {
@@ -338,10 +356,15 @@ impl SharedState {
 
     fn run_jobs(&self, work: &Receiver<BackgroundJob>) {
         let context = &self.worker.context;
-        for mut job in work {
-            match job.run(context) {
-                Ok(Some(result)) => context.queue.push(Operation::JobFinished(result)),
-                Ok(None) => {}
+        let mut jobs = JobQueue::default();
+        loop {
+            jobs.extend(work.try_iter());
+            let Some(mut job) = jobs.pop().or_else(|| work.recv().ok()) else {
+                return;
+            };
+            match job.step(context) {
+                Ok(true) => {}
+                Ok(false) => jobs.push(job),
                 Err(error) => return self.worker.fail(&error),
             }
         }

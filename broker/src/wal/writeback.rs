@@ -1,20 +1,16 @@
-//! Writes busy files to the disk in steps, and frees the page cache that no reader needs.
-//!
-//! The journal's sync waits for all that the disk is writing. So a sync pass that finds many
-//! megabytes in the page cache delays every acknowledgement. Durability does not depend on
-//! writeback: only a sync pass frees the journal. Decision 21 has the figures.
+//! Writes the dirty pages of files to the disk in steps, syncs them, and frees the page cache that no
+//! reader needs. Decision 21 has the reasons.
 
-use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
+use chronik_base::io::disk::PageWrite;
 use chronik_base::io::rate_limited_log::RateLimitedLog;
 
 use super::context::WalContext;
-use super::file::{MAX_FILES_SYNCED_SINGLY, WalFile};
-use super::file_appends::FileAppends;
-use super::messages::BackgroundJob;
+use super::file::{MAX_FILES_SYNCED_SINGLY, NameState, WalFile, all_folders};
+use super::scheduler::{IoClass, Turn};
+use super::{IoContext, WalError};
 
 /// So many times `writeback_bytes` at the end of a file stay in the page cache. After a failover,
 /// consumers continue there.
@@ -22,75 +18,97 @@ const CACHED_STEPS: u64 = 8;
 
 static NOT_EVICTED: RateLimitedLog = RateLimitedLog::new("failed evictions from the page cache");
 
-/// The files whose writeback is due. Files that grow alike are all due at once, and would occupy the
-/// disk for long. So writeback runs only a little faster than the files grow.
-pub(super) struct WritebackSchedule {
-    due: VecDeque<Arc<WalFile>>,
-    /// How many bytes may be written back now.
-    credit: u64,
+/// Does one step of a busy file's writeback, which makes nothing durable. Deferred writes stay
+/// deferred. Returns whether the file has no more dirty pages.
+pub(super) fn write_back(context: &WalContext, file: &Arc<WalFile>) -> Result<bool, WalError> {
+    let end = file.writeback.dirty_end();
+    let turn = context.scheduler.turn(IoClass::Writeback);
+    let is_done = write_dirty_pages(std::slice::from_ref(file), &turn)?;
+    drop(turn);
+    if is_done {
+        file.writeback.mark_done();
+        evict_old_pages(context, file, end);
+    }
+    Ok(is_done)
 }
 
-impl WritebackSchedule {
-    pub(super) fn new() -> Self {
-        Self {
-            due: VecDeque::new(),
-            credit: u64::MAX,
-        }
+/// Does one step towards making the files and their names durable, and removes those that are.
+///
+/// A few files are synced together, when the disk has all their pages. So the file system commits its
+/// own journal once for all of them.
+pub(super) fn sync_step(
+    context: &WalContext,
+    files: &mut Vec<Arc<WalFile>>,
+    turn: &Turn<'_>,
+) -> Result<(), WalError> {
+    let count = turn.step().map_or(MAX_FILES_SYNCED_SINGLY, |it| it.files);
+    let first = files.len().saturating_sub(count);
+    let group = &files[first..];
+    let mut before = Vec::with_capacity(group.len());
+    for file in group {
+        let names = file.name_state();
+        let writes = file.write_deferred().context("write", file.path())?;
+        before.push((file, writes, names));
     }
-
-    /// Starts the writebacks that the appends of a round make due, with steps of this size.
-    pub(super) fn start(
-        &mut self,
-        context: &WalContext,
-        round: &[FileAppends],
-        step: u64,
-        jobs: &mut VecDeque<BackgroundJob>,
-    ) {
-        self.credit = self.credit.min(step);
-        for appends in round.iter().filter(|appends| !appends.is_refused()) {
-            self.credit += appends.bytes + appends.bytes / 4;
-            if appends.pass_step(step) && request(context, &appends.file) {
-                self.due.push_back(appends.file.clone());
-            }
-        }
-        while self.credit >= step
-            && let Some(file) = self.due.pop_front()
-        {
-            self.credit -= step;
-            jobs.push_back(BackgroundJob::WriteBack(file));
-        }
-    }
-
-    /// Starts all that are due, so that none waits for appends that never come.
-    pub(super) fn start_all(&mut self, jobs: &mut VecDeque<BackgroundJob>) {
-        jobs.extend(self.due.drain(..).map(BackgroundJob::WriteBack));
-    }
-}
-
-/// Returns whether a job must call `write_back`. Few jobs may wait, because a sync pass waits behind
-/// them, and writes many files faster.
-fn request(context: &WalContext, file: &WalFile) -> bool {
-    let is_due = context.queued_writebacks.load(Ordering::Relaxed) < MAX_FILES_SYNCED_SINGLY
-        && file.writeback.try_mark_queued();
-    if is_due {
-        context.queued_writebacks.fetch_add(1, Ordering::Relaxed);
-    }
-    is_due
-}
-
-/// Writes a file's dirty pages to the disk, and waits for that. Deferred writes stay deferred.
-pub(super) fn write_back(context: &WalContext, file: &WalFile) -> io::Result<()> {
-    context.queued_writebacks.fetch_sub(1, Ordering::Relaxed);
-    file.writeback.mark_started();
-    // A file is closed only after it was synced.
-    let Some(handle) = file.handle_if_open() else {
+    if !write_dirty_pages(group, turn)? {
         return Ok(());
-    };
-    let length = handle.len()?;
-    if file.has_unsynced_writes() {
-        file.syncs.run(|| handle.sync_data())?;
     }
-    evict_old_pages(context, file, length);
+    let mut unsynced_names = Vec::new();
+    for (file, writes, names) in before {
+        file.sync_writes(writes).context("sync", file.path())?;
+        if !names.durable {
+            unsynced_names.push((file, names));
+        }
+    }
+    sync_names(context, unsynced_names)?;
+    files.truncate(first);
+    Ok(())
+}
+
+/// Writes as many dirty pages as the turn allows, and waits for them. Returns whether that were all.
+fn write_dirty_pages(files: &[Arc<WalFile>], turn: &Turn<'_>) -> Result<bool, WalError> {
+    let (mut left, mut started, mut is_done) = (turn.max_bytes(), Vec::new(), true);
+    for file in files {
+        let (range, has_more) = file.writeback.take_dirty(left);
+        is_done &= !has_more;
+        if !range.is_empty() {
+            left -= range.end - range.start;
+            file.write_pages(PageWrite::StartBefore(range.end))?;
+            started.push(file);
+        }
+    }
+    for file in started {
+        file.write_pages(PageWrite::Wait)?;
+    }
+    turn.note_transfer(turn.max_bytes() - left);
+    Ok(is_done)
+}
+
+/// The names of a file are the directory entries that lead to it.
+fn sync_names(
+    context: &WalContext,
+    files: Vec<(&Arc<WalFile>, NameState)>,
+) -> Result<(), WalError> {
+    let paths = files.iter().map(|(file, _)| file.path());
+    for folder in all_folders(paths, &context.root) {
+        match context.cache.sync_dir(folder) {
+            // A directory may be deleted after its files were retired (see
+            // `GroupCommitWal::retire`). Retiring has synced their names already.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                let mut in_folder = files
+                    .iter()
+                    .filter(|(file, _)| file.path().starts_with(folder));
+                if in_folder.any(|(file, names)| file.name_state().retirements == names.retirements)
+                {
+                    return Err(error).context("sync directory", folder);
+                }
+            }
+            other => other.context("sync directory", folder)?,
+        }
+    }
+    for (file, names) in files {
+        file.set_names_durable(names.retirements);
+    }
     Ok(())
 }
 

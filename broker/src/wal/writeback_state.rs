@@ -1,12 +1,18 @@
 //! The writeback state of one file.
 
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
 
 #[derive(Default)]
 pub(super) struct WritebackState {
     /// Whether a job waits. One is enough, because it writes all that the file has by then.
     is_queued: AtomicBool,
     keeps_cache: AtomicBool,
+    /// What was written since the last writeback or sync began. It only sizes the steps: a sync
+    /// writes all dirty pages.
+    dirty: Mutex<Range<u64>>,
 }
 
 impl WritebackState {
@@ -15,9 +21,35 @@ impl WritebackState {
         !self.is_queued.swap(true, Ordering::AcqRel)
     }
 
-    /// Notes that the job has started, so that later writes need another one.
-    pub(super) fn mark_started(&self) {
+    /// Notes that the job has ended, so that later writes need another one.
+    pub(super) fn mark_done(&self) {
         self.is_queued.store(false, Ordering::Release);
+    }
+
+    pub(super) fn add_dirty(&self, range: Range<u64>) {
+        let mut dirty = self.dirty.lock();
+        *dirty = if dirty.is_empty() {
+            range
+        } else {
+            dirty.start.min(range.start)..dirty.end.max(range.end)
+        };
+    }
+
+    pub(super) fn dirty_end(&self) -> u64 {
+        self.dirty.lock().end
+    }
+
+    /// Takes the first dirty bytes, `max_bytes` at most. Also returns whether more are left.
+    pub(super) fn take_dirty(&self, max_bytes: u64) -> (Range<u64>, bool) {
+        let mut dirty = self.dirty.lock();
+        let taken = dirty.start..dirty.end.min(dirty.start.saturating_add(max_bytes));
+        dirty.start = taken.end;
+        (taken, !dirty.is_empty())
+    }
+
+    /// Notes that a sync begins.
+    pub(super) fn clear_dirty(&self) {
+        self.take_dirty(u64::MAX);
     }
 
     pub(super) fn keep_cached(&self) {

@@ -19,6 +19,7 @@ mod throttle;
 mod upload_limit;
 
 use std::path::Path;
+use std::sync::Arc;
 
 use chronik_base::deletion::{self, Amount};
 use chronik_base::ids::Offset;
@@ -40,8 +41,9 @@ use super::deletion::COMPACTION;
 use super::error::LogError;
 use super::files::{self, CLEANED_SUFFIX};
 use super::partition_log::Log;
-use super::segment::{Boundary, Segment, finish_swap, total_size};
+use super::segment::{BatchScanner, Boundary, Segment, finish_swap, total_size};
 use super::state::MaintenanceState;
+use crate::wal::IoClass;
 
 /// Whether a compaction may go on. It ends early if the node shuts down, or if the log is to be
 /// truncated, pinned, repaired or deleted.
@@ -140,6 +142,16 @@ fn run(
     Ok(is_unfinished)
 }
 
+/// Iterates over the batches in the first `bytes` of a segment, as background I/O.
+fn background_scanner(log: &Log, segment: &Segment, bytes: u32) -> Result<BatchScanner, LogError> {
+    let (wal, file) = (
+        Arc::clone(&log.context().wal),
+        Arc::clone(segment.file().wal_file()),
+    );
+    let load = move |range| wal.load_in_steps(IoClass::Maintenance, &file, range);
+    Ok(segment.scanner(0, bytes)?.before_each_read(load))
+}
+
 /// Puts the dirty records into the map until it is full. Returns the first offset that the map does
 /// not cover; `None` if the compaction must end.
 fn fill_offset_map(
@@ -156,7 +168,7 @@ fn fill_offset_map(
         .filter(|it| it.end() > plan.dirty_start)
     {
         let file = segment.file();
-        let mut scanner = segment.scanner(0, segment.size())?;
+        let mut scanner = background_scanner(log, segment, segment.size())?;
         while let Some(batch) = scanner.next_batch() {
             if !may_compact(log) {
                 return Ok(None);
@@ -293,7 +305,7 @@ fn write_compacted(
     let mut compacted = Segment::replacement(group);
     for segment in group {
         let file = segment.file();
-        let mut scanner = segment.scanner(0, segment.size())?;
+        let mut scanner = background_scanner(log, segment, segment.size())?;
         while let Some(batch) = scanner.next_batch() {
             if !may_compact(log) {
                 return Ok(None);
@@ -358,7 +370,7 @@ fn copy_batches(
     output: &mut CompactedFile,
     throttle: &mut Throttle<'_>,
 ) -> Result<bool, LogError> {
-    let mut scanner = segment.scanner(0, bytes)?;
+    let mut scanner = background_scanner(log, segment, bytes)?;
     while let Some(batch) = scanner.next_batch() {
         if !may_compact(log) {
             return Ok(false);

@@ -1,6 +1,6 @@
 //! The file that a compacted or repaired segment is written to.
 
-use std::io::{self, IoSlice};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -12,9 +12,10 @@ use crate::log::error::LogError;
 use crate::log::files;
 use crate::log::partition_log::Log;
 use crate::log::segment::Segment;
+use crate::wal::IoClass;
 
-/// Size of a write. Each is written back at once: the journal's sync waits for all that the disk is
-/// writing (decision 21), and dirty pages count against a memory limit but can't be evicted.
+/// Size of the buffer. It is written back at once, because dirty pages count against a memory limit
+/// but can't be evicted.
 const WRITE_BYTES: usize = 1 << 20;
 
 /// A compacted segment that is being written.
@@ -57,9 +58,6 @@ impl CompactedFile {
             self.buffer.extend_from_slice(part);
             if self.buffer.len() == WRITE_BYTES {
                 self.flush()?;
-                self.file
-                    .sync_data()
-                    .map_err(LogError::io("syncing", &self.path))?;
             }
             on_written(part.len());
             bytes = rest;
@@ -71,8 +69,13 @@ impl CompactedFile {
     fn flush(&mut self) -> Result<(), LogError> {
         let bytes = self.buffer.len() as u64;
         let written = if self.context.wal.has_space_to_spare(bytes)? {
-            self.file
-                .write_all_at(&[IoSlice::new(&self.buffer)], self.written_bytes)
+            let scheduler = self.context.wal.scheduler();
+            scheduler.write(
+                IoClass::Maintenance,
+                &*self.file,
+                &self.buffer,
+                self.written_bytes,
+            )
         } else {
             Err(io::ErrorKind::StorageFull.into())
         };

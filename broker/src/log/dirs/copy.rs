@@ -4,7 +4,7 @@
 //! checkpoint. So the ordinary recovery opens it, and reads only what follows that checkpoint.
 
 use std::collections::BTreeMap;
-use std::io::{self, IoSlice};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -18,6 +18,7 @@ use crate::log::files;
 use crate::log::manager::LogManager;
 use crate::log::partition_log::Log;
 use crate::log::segment::{Segment, SegmentFile};
+use crate::wal::IoClass;
 
 /// The size of the buffer where the caller sets none.
 const BUFFER_BYTES: u64 = 4 << 20;
@@ -266,6 +267,8 @@ impl LogCopy {
         let (file, position) = (segment.file(), self.copied_bytes(segment));
         let mut bytes =
             vec![0; max_bytes.min(u64::from(segment.flushed_size() - position)) as usize];
+        let range = position.into()..u64::from(position) + bytes.len() as u64;
+        (self.log.context().wal).load_in_steps(IoClass::Maintenance, file.wal_file(), range);
         let read = file.wal_file().read_exact_at(&mut bytes, position.into());
         read.map_err(LogError::io("reading", file.path()))?;
         Ok(Some(Chunk {
@@ -374,7 +377,8 @@ impl LogCopy {
         self.check_space(bytes.len() as u64)?;
         let write = || {
             let file = self.disk().open(path, OpenMode::Create)?;
-            file.write_all_at(&[IoSlice::new(bytes)], position)?;
+            let scheduler = self.target_logs.wal().scheduler();
+            scheduler.write(IoClass::Maintenance, &*file, bytes, position)?;
             if let Some(ms) = modified_ms {
                 file.set_modified_ms(ms)?;
             }

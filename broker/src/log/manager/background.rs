@@ -73,9 +73,11 @@ impl LogManager {
         self.options.lock().clone()
     }
 
-    /// Makes a running compaction end soon, because the node stops. To be called before `close`.
+    /// Makes a running compaction and other background I/O end soon, because the node stops. To be
+    /// called before `close`.
     pub fn stop_background(&self) {
         self.context.shutdown.shut_down();
+        self.context.wal.scheduler().stop_pacing();
     }
 
     /// Writes a checkpoint with everything, after the WAL has synced. The next start need not read

@@ -3,13 +3,16 @@
 use std::io;
 use std::path::PathBuf;
 
-use chronik_base::io::disk::OpenMode;
+use chronik_base::io::disk::{DiskFile, OpenMode, PageWrite};
 
 use super::LogManager;
 use crate::log::checkpoint_policy::{CheckpointLag, SnapshotPolicy};
 use crate::log::error::LogError;
 use crate::log::format::FormatFeature;
-use crate::wal::MAX_FILES_SYNCED_SINGLY;
+use crate::wal::{IoClass, MAX_FILES_SYNCED_SINGLY};
+
+/// A log's snapshot, index and directory count as so many files of a step.
+const FILES_PER_LOG: usize = 2;
 
 impl LogManager {
     /// Whether a checkpoint would be worth its cost by now.
@@ -52,13 +55,25 @@ impl LogManager {
             return Ok(());
         }
         self.context.wal.sync_all()?;
-        let mut written = Vec::new();
-        for (capture, log) in captures {
-            let files = log.store_capture(capture, is_closing)?;
-            written.extend(files.filter(|files| may_replay && !files.is_empty()));
+        let mut captures = captures.into_iter().peekable();
+        while captures.peek().is_some() {
+            let turn = self.context.wal.scheduler().turn(IoClass::Maintenance);
+            let max_logs = (turn.step()).map_or(usize::MAX, |it| it.files.div_ceil(FILES_PER_LOG));
+            let mut written = Vec::new();
+            while written.len() < max_logs
+                && let Some((capture, log)) = captures.next()
+            {
+                let files = log.store_capture(capture, is_closing)?;
+                written.extend(files.filter(|files| may_replay && !files.is_empty()));
+            }
+            self.sync_written(&written)?;
         }
-        self.sync_written(&written)?;
-        self.context.checkpoints.store(&*self.context.disk)?;
+        let (checkpoints, disk) = (&self.context.checkpoints, &*self.context.disk);
+        if is_closing || checkpointed_ms.is_none() {
+            checkpoints.store(disk)?;
+        } else {
+            checkpoints.save_changes(disk)?;
+        }
         *checkpointed_ms = Some(now_ms);
         Ok(())
     }
@@ -77,11 +92,18 @@ impl LogManager {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             other => other,
         };
+        let with_file = |path: &PathBuf, work: fn(&dyn DiskFile) -> io::Result<()>| {
+            let file = disk.open(path, OpenMode::Write);
+            unless_removed(file.and_then(|file| work(&*file)))
+                .map_err(LogError::io("syncing", path))
+        };
+        // First, so that the file system commits its own journal once for all.
+        for path in written.iter().flatten() {
+            with_file(path, |file| file.write_pages(PageWrite::START_ALL))?;
+        }
         for files in written {
             for path in files {
-                let file = disk.open(path, OpenMode::Write);
-                unless_removed(file.and_then(|file| file.sync_data()))
-                    .map_err(LogError::io("syncing", path))?;
+                with_file(path, |file| file.sync_data())?;
             }
             if let Some(folder) = files.first().and_then(|path| path.parent()) {
                 unless_removed(disk.sync_dir(folder)).map_err(LogError::io("syncing", folder))?;

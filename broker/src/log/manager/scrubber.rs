@@ -5,13 +5,11 @@ use std::sync::Arc;
 
 use chronik_base::ids::{Offset, PartitionIndex, TopicId, TopicPartition};
 
-use super::{CHECKPOINT_FILE, LogManager};
-use crate::log::checkpoint;
+use super::LogManager;
 use crate::log::codec::{Reader, Writer};
 use crate::log::context::LogCounters;
 use crate::log::error::LogError;
 use crate::log::files::{read_small, replace_file};
-use crate::log::format::FormatFeature;
 
 /// Beside the checkpoint file. If it is lost, a new pass begins.
 const POSITION_FILE: &str = "scrub-position";
@@ -101,25 +99,10 @@ impl Scrubber {
         let (_, bytes) = scrubbed?;
         LogCounters::add(&self.logs.context.counters.scrubbed_bytes, bytes);
         if !self.is_running() {
-            self.scrub_checkpoint()?;
+            let context = &self.logs.context;
+            context.checkpoints.scrub(&*context.disk)?;
         }
         Ok(bytes.max(MIN_STEP_BYTES))
-    }
-
-    fn scrub_checkpoint(&self) -> Result<(), LogError> {
-        let context = &self.logs.context;
-        let path = self.logs.root.with_file_name(CHECKPOINT_FILE);
-        let copy = context
-            .format
-            .has(FormatFeature::CheckpointCopy)
-            .then(|| checkpoint::copy_path(&path));
-        for path in std::iter::once(path).chain(copy) {
-            let loaded = checkpoint::load(&*context.disk, &path);
-            if loaded.map_err(LogError::io("reading", &path))?.is_none() {
-                return self.logs.store_checkpoint();
-            }
-        }
-        Ok(())
     }
 
     pub fn save(&self) -> Result<(), LogError> {

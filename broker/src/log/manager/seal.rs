@@ -142,6 +142,7 @@ pub(super) fn load_checkpoint(
         status,
         were_ends_verified: seal.map(|it| !it.has_unverified_ends),
     };
+    checkpoint::settle_interrupted_append(disk, path)?;
     let (copy_path, mut outdated) = (checkpoint::copy_path(path), Vec::new());
     for path in [path, &copy_path] {
         let loaded = checkpoint::load(disk, path).map_err(LogError::io("reading", path))?;

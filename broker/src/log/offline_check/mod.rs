@@ -16,7 +16,7 @@ use chronik_base::ids::{Offset, PartitionIndex, TopicId, TopicPartition};
 use chronik_base::io::disk::{Disk, OpenMode};
 use trial_start::TrialStart;
 
-use super::checkpoint::{self, Checkpoint, LogCheckpoint, SegmentCheckpoint};
+use super::checkpoint::{self, Checkpoint, InterruptedAppend, LogCheckpoint, SegmentCheckpoint};
 use super::deletion::SetAsideReason;
 use super::error::{LogError, is_lost_content};
 use super::files::{self, LOCAL_START_FILE, METADATA_FILE};
@@ -197,9 +197,20 @@ impl Check<'_> {
     }
 
     fn checkpoint(&mut self, path: &Path, has_logs: bool) -> Checkpoint {
+        let copy_path = checkpoint::copy_path(path);
+        // An error is reported below.
+        let interrupted = checkpoint::find_interrupted_append(&**self.disk, path).unwrap_or(None);
+        let path = match interrupted {
+            Some((InterruptedAppend::TornFile, _)) if !self.is_clean => &copy_path,
+            Some((InterruptedAppend::OutdatedFile, _)) => {
+                let what = "older than its copy, which is intact";
+                self.report.add(FindingKind::Rebuildable, path, what);
+                &copy_path
+            }
+            _ => path,
+        };
         let loaded = checkpoint::load(&**self.disk, path);
         let loaded = self.report.unless_failed(path, loaded);
-        let copy_path = checkpoint::copy_path(path);
         if matches!(loaded, Some(None))
             && let Some(Some(copy)) = self
                 .report

@@ -201,6 +201,15 @@ impl Log {
         }
     }
 
+    /// Like [`Self::admit`], for a follower's append that no acknowledgement to a client waits for.
+    pub async fn admit_catch_up(&self, bytes: usize) -> Admission {
+        tokio::select! {
+            biased;
+            admission = self.context.wal.admit_catch_up(bytes) => admission,
+            () = self.context.status.offline() => Admission::unbounded(),
+        }
+    }
+
     /// Locks the state. No I/O may happen while the lock is held.
     pub(crate) fn state(&self) -> MutexGuard<'_, LogState> {
         self.state.lock()

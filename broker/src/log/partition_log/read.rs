@@ -12,6 +12,7 @@ use crate::log::read_ahead::{CompletedRead, LogPosition};
 use crate::log::segment::index::IndexTarget;
 use crate::log::segment::{Boundary, ReadSource, Segment, SegmentFile};
 use crate::log::types::{FetchIsolation, LogReadRequest, ReadBatches};
+use crate::wal::IoClass;
 
 /// Bytes that are read in addition to the requested ones, because the index entry may be before the
 /// requested offset.
@@ -167,6 +168,10 @@ impl Log {
         let file = segment.file();
         file.wal_file().keep_cached();
         let (first, limit) = self.intact_part(segment, source, request.from)?;
+        if request.may_block {
+            let end = limit.min(first.position.saturating_add(request.max_bytes as u64));
+            (self.context.wal).load_in_steps(IoClass::Read, file.wal_file(), first.position..end);
+        }
         match self.find_region(segment, source, (first, limit), request) {
             Ok(Some((region, end, stop))) => return Ok(SegmentRead::Region(region, end, stop)),
             Err(error) if error.would_block() && !request.may_block => return Err(error),

@@ -5,6 +5,7 @@
 //! loads of a stream are strictly in order, and its reader stays away from what is not loaded yet.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -19,6 +20,7 @@ use crate::log::error::ReadError;
 use crate::log::read_ahead::{CompletedRead, LogPosition, ReadAhead};
 use crate::log::segment::{ReadSource, Segment, SegmentFile};
 use crate::log::types::LogReadRequest;
+use crate::wal::IoClass;
 
 static FAILED: RateLimitedLog = RateLimitedLog::new("failed read-ahead");
 
@@ -107,12 +109,10 @@ impl Log {
         let stop = segment
             .flushed_size()
             .min(position.saturating_add(step_bytes));
-        let outcome = load(
-            segment.file(),
-            position,
-            stop - position,
-            ahead.is_awaited(),
-        );
+        let scheduler = self.context.wal.scheduler();
+        let outcome = scheduler.in_steps(IoClass::Read, position.into()..stop.into(), |part| {
+            load(segment.file(), part, ahead.is_awaited())
+        });
         let mut progress = ahead.progress.lock();
         progress.loaded = progress.loaded.max(LogPosition {
             segment: segment.base(),
@@ -173,14 +173,15 @@ fn unread_parts(segments: &[Segment], from: LogPosition) -> impl Iterator<Item =
 /// A load without a copy asks the kernel for 64 KiB at a time, and its readahead then keeps too few
 /// bytes in flight for a volume with a long latency. So while a read waits for the disk
 /// (`is_awaited`), the bytes are read with one large call, at the price of a copy.
-fn load(file: &SegmentFile, position: u32, bytes: u32, is_awaited: bool) -> io::Result<()> {
-    let (handle, position) = (file.wal_file().handle()?, u64::from(position));
+fn load(file: &SegmentFile, range: Range<u64>, is_awaited: bool) -> io::Result<()> {
+    let (handle, position) = (file.wal_file().handle()?, range.start);
+    let bytes = (range.end - range.start) as usize;
     if is_awaited {
-        let mut buffer = vec![0; bytes as usize];
+        let mut buffer = vec![0; bytes];
         ReadSource::Disk
             .fill(&*handle, &mut buffer, position)
             .map(drop)
     } else {
-        handle.load(position, bytes as usize)
+        handle.load(position, bytes)
     }
 }

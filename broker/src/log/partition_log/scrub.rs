@@ -14,6 +14,7 @@ use crate::log::producer_state::load_snapshot;
 use crate::log::segment::transaction_index::TransactionIndex;
 use crate::log::segment::{BatchVerifier, Boundary, Hole, ReadSource, Segment, index};
 use crate::log::{files, set_aside};
+use crate::wal::IoClass;
 
 /// What another replica's request may read.
 const MAX_DIGEST_BYTES: u64 = 16 << 20;
@@ -96,6 +97,8 @@ impl Log {
                 position: limit.min(at.position + max_bytes),
                 offset: offsets.end,
             };
+            let range = at.position..until.position;
+            (self.context.wal).load_in_steps(IoClass::Maintenance, file.wal_file(), range);
             let verified = verifier.visit(&mut at, until, |position, it| digest.add(position, it));
             verified.map_err(|error| file.scan_error(error))?;
         }

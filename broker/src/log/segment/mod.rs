@@ -22,7 +22,7 @@ pub(crate) use damage::SegmentDamage;
 pub(crate) use file::{SegmentFile, SegmentListener, SegmentListenerCell};
 use index::IndexEntry;
 pub(crate) use read_source::ReadSource;
-use scan::BatchScanner;
+pub(crate) use scan::BatchScanner;
 pub(crate) use swap::{finish_swap, remove_index_files, remove_segment_files};
 use transaction_index::TransactionIndex;
 pub(crate) use verify::{BatchVerifier, Boundary};

@@ -71,6 +71,7 @@ pub struct BatchScanner {
     buffer_position: u64,
     /// The offsets that the remaining batches must be within. `None` accepts any order.
     offsets: Option<Range<Offset>>,
+    before_read: Option<Box<dyn Fn(Range<u64>) + Send>>,
 }
 
 impl BatchScanner {
@@ -84,6 +85,7 @@ impl BatchScanner {
             buffer: Vec::new(),
             buffer_position: position,
             offsets: None,
+            before_read: None,
         })
     }
 
@@ -96,6 +98,12 @@ impl BatchScanner {
     /// Also refuses a batch that reaches beyond `end`.
     pub(super) fn ending_by(mut self, end: Offset) -> Self {
         self.offsets = self.offsets.map(|offsets| offsets.start..end);
+        self
+    }
+
+    /// Calls `load` with the bytes that are read next.
+    pub(crate) fn before_each_read(mut self, load: impl Fn(Range<u64>) + Send + 'static) -> Self {
+        self.before_read = Some(Box::new(load));
         self
     }
 
@@ -161,6 +169,9 @@ impl BatchScanner {
         self.buffer.clear();
         self.buffer.resize(needed.max(CHUNK_BYTES).min(left), 0);
         self.buffer_position = self.position;
+        if let Some(load) = &self.before_read {
+            load(self.position..self.position + self.buffer.len() as u64);
+        }
         let mut done = 0;
         while done < self.buffer.len() {
             let position = self.position + done as u64;

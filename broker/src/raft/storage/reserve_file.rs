@@ -10,7 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use chronik_base::io::disk::{Disk, OpenMode, create_filled_with_zeros, remove_if_there};
+use chronik_base::io::disk::{Disk, OpenMode, create_filled, remove_if_there, write_zeros};
 use parking_lot::Mutex;
 
 use crate::raft::error::RaftError;
@@ -67,7 +67,9 @@ impl ReserveFile {
         let created = self.has_room().and_then(|has_room| {
             if has_room {
                 let path = self.dir.join(FILE_NAME);
-                create_filled_with_zeros(self.disk.as_ref(), &path, &self.dir, self.bytes)?;
+                create_filled(self.disk.as_ref(), &path, &self.dir, |file| {
+                    write_zeros(file, self.bytes)
+                })?;
             }
             Ok(has_room)
         });

@@ -254,6 +254,14 @@ impl Partition {
         }
     }
 
+    /// Whether the leader's high watermark has reached `end`. Then no producer waits until this
+    /// replica has the records before it.
+    pub(in crate::stream) fn has_leader_committed(&self, end: Offset) -> bool {
+        let mut state = self.state.lock();
+        let streaming = state.follower_mut().and_then(|it| it.streaming.as_ref());
+        streaming.is_some_and(|it| end <= it.leader_offsets.high_watermark)
+    }
+
     /// Appends one batch of the leader.
     pub(in crate::stream) fn append_from_leader(
         &self,

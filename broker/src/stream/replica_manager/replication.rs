@@ -68,10 +68,20 @@ impl FollowerReplicas for ReplicaManager {
         offline.boxed()
     }
 
-    fn admit(&self, partition: TopicPartition, bytes: usize) -> BoxFuture<'_, Admission> {
+    fn admit(
+        &self,
+        partition: TopicPartition,
+        bytes: usize,
+        catch_up_end: Option<Offset>,
+    ) -> BoxFuture<'_, Admission> {
         let replica = self.get(&partition);
         let admission = async move {
             match replica {
+                Some(replica)
+                    if catch_up_end.is_some_and(|end| replica.has_leader_committed(end)) =>
+                {
+                    replica.log().admit_catch_up(bytes).await
+                }
                 Some(replica) => replica.log().admit(bytes).await,
                 // The append is rejected.
                 None => Admission::unbounded(),

@@ -19,15 +19,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use chronik_base::io::disk::{
-    Disk, DiskFile, OpenMode, create_filled_with_zeros, is_full_error, is_out_of_descriptors,
-    remove_if_there, write_zeros,
+    Disk, DiskFile, OpenMode, create_filled, is_full_error, is_out_of_descriptors, remove_if_there,
+    write_zeros,
 };
 
 use super::{ALIGNMENT, HEADER_BYTES, MAX_PATH_BYTES, Position, RoundHeader};
+use crate::wal::scheduler::{IoClass, IoScheduler};
 
 /// Size of the first journal file of a new node. It is small so that the first acknowledgement does
 /// not wait until a large file is filled with zeros.
 pub(crate) const FIRST_FILE_BYTES: u64 = 2 << 20;
+
+/// Size of the buffer from which a new file is filled.
+const ZEROS_BYTES: u64 = 1 << 20;
 
 /// Minimum space for a round: header, one entry with the longest path, and a page of data.
 const MIN_ROUND_BYTES: u64 = 3 * ALIGNMENT;
@@ -71,11 +75,12 @@ pub(crate) fn file_number(name: &str) -> Option<u64> {
 /// Creates a journal file. `None` if there is no space for it.
 pub(crate) fn prepare(
     disk: &dyn Disk,
+    scheduler: &IoScheduler,
     path: &Path,
     bytes: u64,
     min_free_bytes: u64,
 ) -> io::Result<Option<JournalFile>> {
-    if !create_zeroed(disk, path, bytes, min_free_bytes)? {
+    if !create_zeroed(disk, scheduler, path, bytes, min_free_bytes)? {
         return Ok(None);
     }
     let handle = disk
@@ -94,6 +99,7 @@ pub(crate) fn prepare(
 /// error here, because nothing relies on the file yet.
 pub(crate) fn create_zeroed(
     disk: &dyn Disk,
+    scheduler: &IoScheduler,
     path: &Path,
     bytes: u64,
     min_free_bytes: u64,
@@ -104,7 +110,14 @@ pub(crate) fn create_zeroed(
     if disk.free_bytes(dir)? < bytes.saturating_add(min_free_bytes) {
         return Ok(false);
     }
-    match create_filled_with_zeros(disk, path, dir, bytes) {
+    let zeros = vec![0; bytes.min(ZEROS_BYTES) as usize];
+    let fill = |file: &dyn DiskFile| {
+        (0..bytes).step_by(ZEROS_BYTES as usize).try_for_each(|at| {
+            let zeros = &zeros[..(bytes - at).min(ZEROS_BYTES) as usize];
+            scheduler.write(IoClass::Writeback, file, zeros, at)
+        })
+    };
+    match create_filled(disk, path, dir, fill) {
         Err(error) if is_full_error(&error) => remove_if_there(disk, path).map(|()| false),
         Err(error) => remove_unfinished(disk, path, error),
         Ok(()) => Ok(true),
@@ -178,8 +191,14 @@ impl JournalRing {
         } else {
             let path = dir.join(file_name(existing.next_file));
             existing.next_file += 1;
-            prepare(disk, &path, file_bytes.min(FIRST_FILE_BYTES), 0)?
-                .ok_or(io::ErrorKind::StorageFull)?
+            prepare(
+                disk,
+                &IoScheduler::default(),
+                &path,
+                file_bytes.min(FIRST_FILE_BYTES),
+                0,
+            )?
+            .ok_or(io::ErrorKind::StorageFull)?
         };
         let overwrites_rounds = current.generation != 0;
         current.generation = existing.next_generation;
@@ -323,12 +342,24 @@ impl JournalRing {
 
     /// Whether half of the journal is unspent, so that the files should be synced.
     pub(crate) fn needs_sync_pass(&self) -> bool {
+        self.live_bytes() >= self.max_bytes() / 2
+    }
+
+    /// Whether three quarters of the journal are unspent, so that a sync pass must end soon.
+    pub(crate) fn is_running_out(&self) -> bool {
+        self.live_bytes() >= self.max_bytes() / 4 * 3
+    }
+
+    fn max_bytes(&self) -> u64 {
+        self.file_bytes * self.max_files as u64
+    }
+
+    fn live_bytes(&self) -> u64 {
         let since = self
             .others
             .iter()
             .filter(|file| file.generation >= self.spent.generation);
-        let live = since.map(|file| file.capacity).sum::<u64>() + self.position - self.spent.byte;
-        live >= self.file_bytes * self.max_files as u64 / 2
+        since.map(|file| file.capacity).sum::<u64>() + self.position - self.spent.byte
     }
 
     /// Whether enough was written to make further files worthwhile.
@@ -382,12 +413,10 @@ impl JournalRing {
 
 #[cfg(test)]
 mod tests {
-    use chronik_base::io::disk::ZERO_CHUNK;
     use chronik_base::io::disk::sim::{Operation, SimDisk};
 
     use super::*;
-
-    const EIO: i32 = 5;
+    use crate::wal::scheduler::Step;
 
     #[test]
     fn a_sync_pass_may_end_after_a_spent_journal_has_switched_files() {
@@ -414,25 +443,22 @@ mod tests {
 
     #[test]
     fn a_journal_file_is_prepared_in_steps_that_hold_nobody_up() {
-        let bytes = 4 * ZERO_CHUNK as u64;
+        const STEP: usize = 256 << 10;
+        let (disk, scheduler) = (SimDisk::new(), IoScheduler::default());
         let dir = Path::new("/data/wal/__commit");
+        disk.create_dir_all(dir).expect("created");
+        let (bytes, files) = (STEP as u64, 1);
+        scheduler.set_fixed_step(Some(Step { bytes, files }));
         let path = dir.join(file_name(1));
-        let prepared = |failing_sync: Option<u64>| {
-            let disk = SimDisk::new();
-            disk.create_dir_all(dir)
-                .expect("a new disk takes a directory");
-            if let Some(sync) = failing_sync {
-                disk.fail(Operation::Sync, &path.to_string_lossy(), sync, EIO);
-            }
-            prepare(&disk, &path, bytes, 0).map(|file| file.is_some())
+        let recorded = disk.record(|| {
+            let prepared = prepare(&disk, &scheduler, &path, 6 * bytes, 0);
+            assert!(prepared.expect("nothing fails").is_some());
+        });
+        let bytes_of = |operation| {
+            let all = recorded.iter().filter(|it| it.operation == operation);
+            all.map(|it| it.bytes).collect::<Vec<_>>()
         };
-        // One sync for each step, and one for the whole file.
-        for sync in 1..=5 {
-            assert!(
-                prepared(Some(sync)).is_err(),
-                "there is a sync number {sync}"
-            );
-        }
-        assert!(prepared(None).expect("nothing fails"));
+        assert_eq!(bytes_of(Operation::WritePages), [STEP; 6]);
+        assert_eq!(bytes_of(Operation::Sync), [0]);
     }
 }

@@ -47,8 +47,13 @@ pub enum OpenMode {
 /// A step of [`DiskFile::write_pages`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PageWrite {
-    Start,
+    /// Starts to write the dirty pages before this position.
+    StartBefore(u64),
     Wait,
+}
+
+impl PageWrite {
+    pub const START_ALL: Self = Self::StartBefore(u64::MAX);
 }
 
 /// An entry of a directory.
@@ -182,17 +187,17 @@ pub fn is_full_error(error: &io::Error) -> bool {
 
 /// Number of bytes that are filled with zeros between two syncs. Acknowledgements wait while the
 /// disk is busy: 64 MiB in one sync delay them by tens of ms, 1 MiB by a few.
-pub const ZERO_CHUNK: usize = 1 << 20;
+const ZERO_CHUNK: usize = 1 << 20;
 
-/// Creates a file in the directory `dir`, filled with zeros, and makes it and its name durable.
-pub fn create_filled_with_zeros(
+/// Creates a file in the directory `dir`, lets `fill` write it, and makes it and its name durable.
+pub fn create_filled(
     disk: &dyn Disk,
     path: &Path,
     dir: &Path,
-    bytes: u64,
+    fill: impl FnOnce(&dyn DiskFile) -> io::Result<()>,
 ) -> io::Result<()> {
     let file = disk.open(path, OpenMode::Create)?;
-    write_zeros(file.as_ref(), bytes)?;
+    fill(file.as_ref())?;
     // Some file systems report only here that there was no space for the writes.
     file.sync_all()?;
     disk.sync_dir(dir)

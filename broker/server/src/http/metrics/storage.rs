@@ -197,6 +197,16 @@ impl Collector for WalCollector {
                 "Background passes that synced segments",
                 sum(&|it| it.sync_passes),
             ),
+            (
+                "chronik_wal_urgent_background_syncs",
+                "Background passes that were not paced, because commits would soon have had to wait for them",
+                sum(&|it| it.urgent_sync_passes),
+            ),
+            (
+                "chronik_wal_paced_steps",
+                "Steps of background I/O that took turns, because there were commits",
+                sum(&|it| it.paced_steps),
+            ),
         ];
         for (name, help, value) in counters {
             encode_counter(encoder, (name, help), value as f64)?;

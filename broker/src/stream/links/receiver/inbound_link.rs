@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::pending_acks::PendingAcks;
 use crate::stream::links::error::LinkError;
-use crate::stream::links::frame::{Frame, PartitionSession};
+use crate::stream::links::frame::{Frame, Lane, PartitionSession};
 use crate::stream::links::frame_io::{FrameReader, FrameWriter};
 use crate::stream::links::liveness::{LinkTimer, Liveness};
 use crate::stream::links::metrics::LinkCounters;
@@ -31,6 +31,7 @@ const MAX_UNSENT_BYTES: usize = 4 << 20;
 
 pub(super) struct InboundLink {
     leader: NodeId,
+    lane: Lane,
     followers: Arc<dyn FollowerReplicas>,
     reader: FrameReader,
     writer: FrameWriter,
@@ -53,7 +54,7 @@ struct WaitingAppend {
 
 impl InboundLink {
     pub(super) fn new(
-        leader: NodeId,
+        (leader, lane): (NodeId, Lane),
         followers: Arc<dyn FollowerReplicas>,
         reader: FrameReader,
         writer: FrameWriter,
@@ -62,6 +63,7 @@ impl InboundLink {
     ) -> Self {
         Self {
             leader,
+            lane,
             followers,
             reader,
             writer,
@@ -206,9 +208,10 @@ impl InboundLink {
             return;
         }
         let bytes = batch.bytes.len();
+        let catch_up_end = (self.lane == Lane::CatchUp).then_some(batch.end);
         if let Some(admission) = self
             .followers
-            .admit(session.partition, bytes)
+            .admit(session.partition, bytes, catch_up_end)
             .now_or_never()
         {
             return self.append_admitted(session, batch, admission);
@@ -217,7 +220,11 @@ impl InboundLink {
         self.waiting_append = Some(WaitingAppend {
             session,
             batch,
-            admission: Box::pin(async move { followers.admit(session.partition, bytes).await }),
+            admission: Box::pin(async move {
+                followers
+                    .admit(session.partition, bytes, catch_up_end)
+                    .await
+            }),
         });
     }
 

@@ -145,7 +145,14 @@ async fn serve_connection(context: Arc<ReceiverContext>, connection: Connection)
     let replaced = context.newest_links.register(leader, lane);
     let followers = Arc::clone(&context.followers);
     let liveness = Liveness::new(Instant::now(), context.local_broker.timeouts.clone());
-    let link = InboundLink::new(leader, followers, reader, writer, counters, liveness);
+    let link = InboundLink::new(
+        (leader, lane),
+        followers,
+        reader,
+        writer,
+        counters,
+        liveness,
+    );
     let error = tokio::select! {
         biased;
         () = replaced.cancelled() => LinkError::Replaced,

@@ -128,7 +128,7 @@ impl FollowerReplicas for FakeFollowers {
         std::future::pending().boxed()
     }
 
-    fn admit(&self, _: TopicPartition, _: usize) -> BoxFuture<'_, Admission> {
+    fn admit(&self, _: TopicPartition, _: usize, _: Option<Offset>) -> BoxFuture<'_, Admission> {
         std::future::ready(Admission::unbounded()).boxed()
     }
 

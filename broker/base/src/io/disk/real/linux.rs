@@ -140,12 +140,16 @@ impl Platform for LinuxDisk {
 
     #[expect(unsafe_code, reason = "rustix has no `sync_file_range`")]
     fn write_pages(file: &File, step: PageWrite) -> io::Result<()> {
-        let flags = match step {
-            PageWrite::Start => libc::SYNC_FILE_RANGE_WRITE,
-            PageWrite::Wait => libc::SYNC_FILE_RANGE_WAIT_AFTER,
+        // A length of 0 stands for the whole file.
+        let (len, flags) = match step {
+            PageWrite::StartBefore(0) => return Ok(()),
+            PageWrite::StartBefore(end) => {
+                (end.try_into().unwrap_or(0), libc::SYNC_FILE_RANGE_WRITE)
+            }
+            PageWrite::Wait => (0, libc::SYNC_FILE_RANGE_WAIT_AFTER),
         };
         // SAFETY: the call takes only numbers, and `file` keeps the descriptor open.
-        if unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, flags) } == 0 {
+        if unsafe { libc::sync_file_range(file.as_raw_fd(), 0, len, flags) } == 0 {
             return Ok(());
         }
         let error = io::Error::last_os_error();

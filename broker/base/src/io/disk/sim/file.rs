@@ -15,6 +15,8 @@ pub(super) struct FileData {
     durable: Vec<u8>,
     /// Each version of the sectors that were written since the last sync.
     unsynced: BTreeMap<usize, Vec<[u8; SECTOR]>>,
+    /// The unsynced sectors before this one are clean. A power loss may still lose them.
+    first_dirty: usize,
     /// Each length of the file since the last sync.
     lengths: Vec<usize>,
     /// Whether the file was removed, so that its size no longer counts.
@@ -65,7 +67,7 @@ impl FileData {
     /// Evicts the whole sectors before `end`, unless they are dirty.
     pub(super) fn evict_before(&mut self, end: u64) {
         let sectors = 0..end.min(self.len()) as usize / SECTOR;
-        let clean = sectors.filter(|sector| !self.unsynced.contains_key(sector));
+        let clean = sectors.filter(|it| *it < self.first_dirty || !self.unsynced.contains_key(it));
         self.evicted.extend(clean);
         let length = self.cache.len();
         let end_of = |sector: usize| length.min((sector + 1) * SECTOR);
@@ -75,6 +77,13 @@ impl FileData {
             let stored = Self::sector(&self.durable, sector);
             self.cache[bytes.clone()].copy_from_slice(&stored[..bytes.len()]);
         }
+    }
+
+    /// Makes the sectors with bytes before `end` clean. Returns the size of those that were dirty.
+    pub(super) fn write_back(&mut self, end: u64) -> usize {
+        let end = sectors_of(0..end.min(self.len())).end.max(self.first_dirty);
+        let first = std::mem::replace(&mut self.first_dirty, end);
+        self.unsynced.range(first..end).count() * SECTOR
     }
 
     /// A sync that writes the file's length, and none of its sectors.
@@ -152,6 +161,7 @@ impl FileData {
         if from >= end {
             return;
         }
+        self.first_dirty = self.first_dirty.min(from / SECTOR);
         for sector in from / SECTOR..=(end - 1) / SECTOR {
             let version = Self::sector(&self.cache, sector);
             self.evicted.remove(&sector);

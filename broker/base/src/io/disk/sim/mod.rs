@@ -48,6 +48,8 @@ pub enum Operation {
     Write,
     /// Truncating or extending a file.
     SetLen,
+    /// Starting to write dirty pages to the disk.
+    WritePages,
     /// Syncing a file or the file system.
     Sync,
     /// Syncing a directory.
@@ -62,7 +64,7 @@ pub enum Operation {
 pub struct RecordedOperation {
     pub operation: Operation,
     pub path: PathBuf,
-    /// Of a read or a write; otherwise 0.
+    /// Of a read or a write, or the dirty bytes that go to the disk; otherwise 0.
     pub bytes: usize,
 }
 

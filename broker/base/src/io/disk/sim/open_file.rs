@@ -168,9 +168,15 @@ impl DiskFile for SimFile {
         })
     }
 
-    /// A power loss may keep any unsynced sector anyway.
-    fn write_pages(&self, _step: PageWrite) -> io::Result<()> {
-        Ok(())
+    fn write_pages(&self, step: PageWrite) -> io::Result<()> {
+        let PageWrite::StartBefore(end) = step else {
+            return Ok(());
+        };
+        self.change(Operation::WritePages, |state, inode| {
+            let bytes = state.file(inode).write_back(end);
+            state.note_bytes(bytes);
+            Ok(())
+        })
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -188,6 +194,8 @@ impl DiskFile for SimFile {
 
     fn sync_all(&self) -> io::Result<()> {
         self.change(Operation::Sync, |state, inode| {
+            let bytes = state.file(inode).write_back(u64::MAX);
+            state.note_bytes(bytes);
             state.file(inode).sync();
             Ok(())
         })
