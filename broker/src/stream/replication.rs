@@ -303,6 +303,9 @@ pub trait LeaderReplicas: Send + Sync + 'static {
         max_bytes: usize,
     ) -> Result<LogChunk, NotLeading>;
 
+    /// About the size of the batches from an offset on. Does not block.
+    fn bytes_from(&self, led: LedPartition, from: Offset) -> Result<u64, NotLeading>;
+
     /// The current high watermark and log start.
     fn leader_offsets(&self, led: LedPartition) -> Result<LeaderOffsets, NotLeading>;
 

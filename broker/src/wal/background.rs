@@ -3,17 +3,19 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::atomic::Ordering;
 
 use chronik_base::io::disk::is_out_of_descriptors;
 
 use super::context::WalContext;
 use super::file::MAX_FILES_SYNCED_SINGLY;
 use super::journal::ring;
-use super::messages::{BackgroundJob, JobResult, Operation, SyncPass};
-use super::scheduler::{IoClass, Turn};
+use super::messages::{BackgroundJob, JobResult, Operation, SyncPass, Urgency};
+use super::scheduler::{IoClass, Step, Turn};
 use super::stats::add;
 use super::{IoContext, WalError, writeback};
+
+/// A sync pass that is late does so many steps at once.
+const LATE_STEPS: usize = 4;
 
 impl BackgroundJob {
     /// Does the next step of the job, and returns whether that was the last. The committer then gets
@@ -76,14 +78,24 @@ fn postpone_without_descriptor<T: Default>(created: io::Result<T>, path: &Path) 
 
 impl SyncPass {
     fn step(&mut self, context: &WalContext) -> Result<(), WalError> {
-        if !self.is_urgent && context.is_sync_pass_urgent.load(Ordering::Relaxed) {
-            self.is_urgent = true;
+        if self.files.is_empty() {
+            return Ok(());
+        }
+        let (scheduler, urgency) = (&context.scheduler, *context.sync_urgency.lock());
+        let step = scheduler.step();
+        if urgency != Urgency::InTime
+            && step.is_some()
+            && !std::mem::replace(&mut self.was_urgent, true)
+        {
             add(&context.counters.urgent_sync_passes, 1);
         }
-        let turn = if self.is_urgent || self.files.is_empty() {
-            Turn::UNPACED
-        } else {
-            context.scheduler.turn(IoClass::Writeback)
+        let turn = match urgency {
+            Urgency::InTime => scheduler.turn(IoClass::Writeback),
+            Urgency::Late => Turn::out_of_order(step.map(|step| Step {
+                bytes: LATE_STEPS as u64 * step.bytes,
+                files: LATE_STEPS * step.files,
+            })),
+            Urgency::Awaited => Turn::out_of_order(None),
         };
         if turn.step().is_some() {
             return writeback::sync_step(context, &mut self.files, &turn);

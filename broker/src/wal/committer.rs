@@ -229,7 +229,11 @@ impl Committer {
             self.add_entries(&mut round);
             writeback_bytes = self.context.options.writeback_bytes;
         }
-        self.jobs.note_written(&round.files, writeback_bytes);
+        self.jobs.note_written(
+            &round.files,
+            writeback_bytes,
+            self.pacing.is_bandwidth_short,
+        );
         let counters = &self.context.counters;
         add(
             &counters.overlapping_rounds,

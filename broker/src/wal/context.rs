@@ -6,9 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use chronik_base::io::disk::{Disk, DiskFile};
+use parking_lot::Mutex;
 
 use super::handle_cache::HandleCache;
 use super::journal::progress::ProgressFile;
+use super::messages::Urgency;
 use super::queue::{AdmissionControl, OperationQueue};
 use super::reserve_file::ReserveFile;
 use super::scheduler::IoScheduler;
@@ -37,8 +39,7 @@ pub(super) struct WalContext {
     pub(super) journal_sync: SharedSync,
     pub(super) counters: WalCounters,
     pub(super) scheduler: IoScheduler,
-    /// Whether commits wait for the running sync pass, or soon will.
-    pub(super) is_sync_pass_urgent: AtomicBool,
+    pub(super) sync_urgency: Mutex<Urgency>,
     full: AtomicBool,
     written_since_check: AtomicU64,
 }
@@ -62,7 +63,7 @@ impl WalContext {
             journal_sync: SharedSync::default(),
             counters: WalCounters::default(),
             scheduler: IoScheduler::default(),
-            is_sync_pass_urgent: AtomicBool::new(false),
+            sync_urgency: Mutex::new(Urgency::InTime),
             full: AtomicBool::new(false),
             written_since_check: AtomicU64::new(0),
             disk,

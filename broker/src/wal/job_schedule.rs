@@ -2,14 +2,25 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use super::context::WalContext;
 use super::file::{MAX_FILES_SYNCED_SINGLY, WalFile};
 use super::file_appends::FileAppends;
 use super::journal::ring::JournalRing;
-use super::messages::{BackgroundJob, Completion, JobResult, SyncPass, notify};
+use super::messages::{BackgroundJob, Completion, JobResult, SyncPass, Urgency, notify};
 use super::stats::add;
+
+/// A sync pass begins when so many eighths of the journal are unspent.
+const DUE_EIGHTHS: u64 = 3;
+/// From here on a flood would fill the journal before a paced pass ends.
+const FLOODED_EIGHTHS: u64 = 4;
+/// From here on a pass no longer waits for turns.
+const LATE_EIGHTHS: u64 = 6;
+
+/// The kernel writes all dirty pages at once when they are old, or when any process calls `sync`. So
+/// more files than this are written back in smaller parts, which keeps the sum of their dirty pages.
+const FILES_WITH_FULL_WRITEBACK: usize = 16;
+const MAX_WRITEBACK_DIVISOR: usize = 8;
 
 pub(super) struct JobSchedule {
     /// Files with appends since the last sync pass began.
@@ -17,6 +28,8 @@ pub(super) struct JobSchedule {
     /// Number of files in the running sync pass, if there is one.
     syncing_files: Option<usize>,
     sync_waiters: Vec<Completion>,
+    /// What the background thread was told last.
+    urgency: Urgency,
     /// Whether the reserve file is being created, and the journal generation of the last attempt.
     creating_reserve_file: bool,
     reserve_file_tried_in: u64,
@@ -30,6 +43,7 @@ impl JobSchedule {
             dirty: Vec::new(),
             syncing_files: None,
             sync_waiters: Vec::new(),
+            urgency: Urgency::InTime,
             creating_reserve_file: false,
             reserve_file_tried_in: 0,
             due: VecDeque::new(),
@@ -51,8 +65,20 @@ impl JobSchedule {
     }
 
     /// Notes that a round has written to these files. Each is written back whenever it has grown by
-    /// `writeback_bytes`.
-    pub(super) fn note_written(&mut self, round: &[FileAppends], writeback_bytes: u64) {
+    /// `writeback_bytes`, or by less if many files are written and bandwidth is not short.
+    pub(super) fn note_written(
+        &mut self,
+        round: &[FileAppends],
+        writeback_bytes: u64,
+        is_bandwidth_short: bool,
+    ) {
+        let divisor = if is_bandwidth_short {
+            1
+        } else {
+            self.unsynced_files().div_ceil(FILES_WITH_FULL_WRITEBACK)
+        };
+        let writeback_bytes =
+            writeback_bytes / divisor.next_power_of_two().min(MAX_WRITEBACK_DIVISOR) as u64;
         for appends in round.iter().filter(|appends| !appends.is_refused()) {
             let file = &appends.file;
             if !std::mem::replace(&mut file.commit.lock().dirty, true) {
@@ -91,10 +117,18 @@ impl JobSchedule {
         needs_sync_pass: bool,
         is_bandwidth_short: bool,
     ) {
-        let is_urgent = needs_sync_pass
-            || ring.is_running_out()
-            || (is_bandwidth_short && ring.needs_sync_pass());
-        (context.is_sync_pass_urgent).store(is_urgent, Ordering::Relaxed);
+        let live_eighths = ring.live_eighths();
+        let urgency = if needs_sync_pass || (is_bandwidth_short && live_eighths >= FLOODED_EIGHTHS)
+        {
+            Urgency::Awaited
+        } else if live_eighths >= LATE_EIGHTHS {
+            Urgency::Late
+        } else {
+            Urgency::InTime
+        };
+        if std::mem::replace(&mut self.urgency, urgency) != urgency {
+            *context.sync_urgency.lock() = urgency;
+        }
         let many_open = self.dirty.len() >= (context.options.open_files / 2).max(1);
         // Filling another journal file with zeros costs more than syncing a few files.
         let reuses_file =
@@ -103,7 +137,7 @@ impl JobSchedule {
             || many_open
             || (reuses_file && ring.is_in_use())
             || !self.sync_waiters.is_empty()
-            || ring.needs_sync_pass();
+            || live_eighths >= DUE_EIGHTHS;
         if is_due && self.syncing_files.is_none() {
             let files = std::mem::take(&mut self.dirty);
             self.syncing_files = Some(files.len());
@@ -112,7 +146,7 @@ impl JobSchedule {
             }
             self.due.push_back(BackgroundJob::Sync(SyncPass {
                 files,
-                is_urgent: false,
+                was_urgent: false,
                 upto: ring.end(),
                 waiters: std::mem::take(&mut self.sync_waiters),
             }));

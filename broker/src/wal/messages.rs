@@ -68,14 +68,25 @@ pub(super) enum JobResult {
     ReserveFileCreated,
 }
 
+/// How soon the running sync pass must end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Urgency {
+    /// It takes turns with other background I/O.
+    InTime,
+    /// The journal is running out. It does large steps, and waits for no turn.
+    Late,
+    /// Commits or the shutdown wait for it, or soon will. It does everything at once.
+    Awaited,
+}
+
 /// Syncs all files that have journal records before `upto`. Afterwards those records are spent:
 /// they need no replay.
 #[derive(Default)]
 pub(super) struct SyncPass {
     /// Those that are not synced yet.
     pub(super) files: Vec<Arc<WalFile>>,
-    /// Whether it has stopped to take turns, because commits would soon have to wait for it.
-    pub(super) is_urgent: bool,
+    /// Whether it has done a step without waiting for its turn.
+    pub(super) was_urgent: bool,
     pub(super) upto: Position,
     pub(super) waiters: Vec<Completion>,
 }

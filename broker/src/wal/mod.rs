@@ -107,8 +107,8 @@ pub struct WalOptions {
     /// A file with at least this many queued bytes is synced directly instead of being journalled.
     /// While the disk's bandwidth is short, fewer are enough.
     pub direct_sync_bytes: usize,
-    /// A file is written back in the background each time it has grown by this much. 0 disables
-    /// that; [`Durability::Os`] leaves it to the kernel.
+    /// A file is written back in the background each time it has grown by this much, or by a part of it
+    /// if there are many. 0 disables that; [`Durability::Os`] leaves it to the kernel.
     pub writeback_bytes: u64,
     /// Maximum number of bytes that are in the journal and not yet in their files. The reserve file
     /// keeps as much disk space for them. 0 disables deferred writes; [`Durability::Os`] never
@@ -393,9 +393,7 @@ impl GroupCommitWal {
         {
             return;
         }
-        let loaded = scheduler.in_steps(class, range, |part| {
-            (file.handle()?).load(part.start, (part.end - part.start) as usize)
-        });
+        let loaded = (file.handle()).and_then(|handle| scheduler.load(class, &*handle, range));
         if let Err(error) = loaded {
             tracing::debug!(path = %file.path().display(), %error, "a read is not paced");
         }

@@ -21,12 +21,18 @@ static NOT_EVICTED: RateLimitedLog = RateLimitedLog::new("failed evictions from 
 /// Does one step of a busy file's writeback, which makes nothing durable. Deferred writes stay
 /// deferred. Returns whether the file has no more dirty pages.
 pub(super) fn write_back(context: &WalContext, file: &Arc<WalFile>) -> Result<bool, WalError> {
-    let end = file.writeback.dirty_end();
+    let dirty = file.writeback.dirty();
     let turn = context.scheduler.turn(IoClass::Writeback);
     let is_done = write_dirty_pages(std::slice::from_ref(file), &turn)?;
     drop(turn);
     if is_done {
         file.writeback.mark_done();
+    }
+    let (end, step_bytes) = (
+        file.writeback.dirty().start,
+        context.options.writeback_bytes,
+    );
+    if dirty.is_empty() || dirty.start / step_bytes < end / step_bytes {
         evict_old_pages(context, file, end);
     }
     Ok(is_done)

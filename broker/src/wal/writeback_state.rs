@@ -35,8 +35,8 @@ impl WritebackState {
         };
     }
 
-    pub(super) fn dirty_end(&self) -> u64 {
-        self.dirty.lock().end
+    pub(super) fn dirty(&self) -> Range<u64> {
+        self.dirty.lock().clone()
     }
 
     /// Takes the first dirty bytes, `max_bytes` at most. Also returns whether more are left.

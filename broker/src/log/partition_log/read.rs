@@ -169,7 +169,8 @@ impl Log {
         file.wal_file().keep_cached();
         let (first, limit) = self.intact_part(segment, source, request.from)?;
         if request.may_block {
-            let end = limit.min(first.position.saturating_add(request.max_bytes as u64));
+            let bytes = request.max_bytes.saturating_add(INDEX_GAP_BYTES);
+            let end = limit.min(first.position.saturating_add(bytes as u64));
             (self.context.wal).load_in_steps(IoClass::Read, file.wal_file(), first.position..end);
         }
         match self.find_region(segment, source, (first, limit), request) {

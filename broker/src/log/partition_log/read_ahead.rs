@@ -109,10 +109,8 @@ impl Log {
         let stop = segment
             .flushed_size()
             .min(position.saturating_add(step_bytes));
-        let scheduler = self.context.wal.scheduler();
-        let outcome = scheduler.in_steps(IoClass::Read, position.into()..stop.into(), |part| {
-            load(segment.file(), part, ahead.is_awaited())
-        });
+        let range = position.into()..stop.into();
+        let outcome = self.load(segment.file(), range, ahead.is_awaited());
         let mut progress = ahead.progress.lock();
         progress.loaded = progress.loaded.max(LogPosition {
             segment: segment.base(),
@@ -130,6 +128,23 @@ impl Log {
             tracing::debug!(%path, %error, left_out, "the read-ahead of a reader ends");
         }
         true
+    }
+
+    /// A load without a copy asks the kernel for 64 KiB at a time, and its readahead then keeps too few
+    /// bytes in flight for a volume with a long latency. So while a read waits for the disk
+    /// (`is_awaited`), the bytes are read with one large call, at the price of a copy.
+    fn load(&self, file: &SegmentFile, range: Range<u64>, is_awaited: bool) -> io::Result<()> {
+        let (handle, scheduler) = (file.wal_file().handle()?, self.context.wal.scheduler());
+        let bytes = (range.end - range.start) as usize;
+        if scheduler.step().is_some() {
+            scheduler.load(IoClass::Read, &*handle, range)
+        } else if is_awaited {
+            let mut buffer = vec![0; bytes];
+            let read = ReadSource::Disk.fill(&*handle, &mut buffer, range.start);
+            read.map(drop)
+        } else {
+            handle.load(range.start, bytes)
+        }
     }
 
     /// The segment with the first durable byte at or after `from`, the position of that byte, and
@@ -168,20 +183,4 @@ fn unread_parts(segments: &[Segment], from: LogPosition) -> impl Iterator<Item =
         let position = if is_first { from.bytes } else { 0 };
         (position < segment.flushed_size()).then_some((segment, position))
     })
-}
-
-/// A load without a copy asks the kernel for 64 KiB at a time, and its readahead then keeps too few
-/// bytes in flight for a volume with a long latency. So while a read waits for the disk
-/// (`is_awaited`), the bytes are read with one large call, at the price of a copy.
-fn load(file: &SegmentFile, range: Range<u64>, is_awaited: bool) -> io::Result<()> {
-    let (handle, position) = (file.wal_file().handle()?, range.start);
-    let bytes = (range.end - range.start) as usize;
-    if is_awaited {
-        let mut buffer = vec![0; bytes];
-        ReadSource::Disk
-            .fill(&*handle, &mut buffer, position)
-            .map(drop)
-    } else {
-        handle.load(position, bytes)
-    }
 }

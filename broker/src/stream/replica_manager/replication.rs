@@ -164,6 +164,10 @@ impl LeaderReplicas for ReplicaManager {
             .read_records(led.epoch, follower, from, max_bytes)
     }
 
+    fn bytes_from(&self, led: LedPartition, from: Offset) -> Result<u64, NotLeading> {
+        Ok(self.leader(led)?.log().bytes_from(from))
+    }
+
     fn leader_offsets(&self, led: LedPartition) -> Result<LeaderOffsets, NotLeading> {
         self.leader(led)?.leader_offsets(led.epoch)
     }

@@ -340,26 +340,14 @@ impl JournalRing {
         self.durably_spent = place.header.spent;
     }
 
-    /// Whether half of the journal is unspent, so that the files should be synced.
-    pub(crate) fn needs_sync_pass(&self) -> bool {
-        self.live_bytes() >= self.max_bytes() / 2
-    }
-
-    /// Whether three quarters of the journal are unspent, so that a sync pass must end soon.
-    pub(crate) fn is_running_out(&self) -> bool {
-        self.live_bytes() >= self.max_bytes() / 4 * 3
-    }
-
-    fn max_bytes(&self) -> u64 {
-        self.file_bytes * self.max_files as u64
-    }
-
-    fn live_bytes(&self) -> u64 {
+    /// How many eighths of the journal's largest size are unspent, rounded down.
+    pub(crate) fn live_eighths(&self) -> u64 {
         let since = self
             .others
             .iter()
             .filter(|file| file.generation >= self.spent.generation);
-        since.map(|file| file.capacity).sum::<u64>() + self.position - self.spent.byte
+        let live = since.map(|file| file.capacity).sum::<u64>() + self.position - self.spent.byte;
+        8 * live / (self.file_bytes * self.max_files as u64)
     }
 
     /// Whether enough was written to make further files worthwhile.

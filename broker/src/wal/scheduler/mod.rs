@@ -95,14 +95,14 @@ pub(crate) struct IoScheduler {
 
 /// The right to do one step. The holder must not ask for another turn, or wait for the WAL.
 pub(crate) struct Turn<'a> {
-    /// `None` if I/O is not paced.
+    step: Option<Step>,
+    /// `None` if nobody waits for its end.
     paced: Option<PacedTurn<'a>>,
 }
 
 struct PacedTurn<'a> {
     scheduler: &'a IoScheduler,
     ticket: u64,
-    step: Step,
     start: Instant,
 }
 
@@ -140,7 +140,7 @@ impl IoScheduler {
     pub(crate) fn turn(&self, class: IoClass) -> Turn<'_> {
         let mut state = self.state.lock();
         let Some(step) = state.step() else {
-            return Turn::UNPACED;
+            return Turn::out_of_order(None);
         };
         let ticket = state.queue.push(class);
         let start = loop {
@@ -157,15 +157,17 @@ impl IoScheduler {
         let paced = PacedTurn {
             scheduler: self,
             ticket,
-            step: state.step().unwrap_or(step),
             start,
         };
-        Turn { paced: Some(paced) }
+        Turn {
+            step: state.step().or(Some(step)),
+            paced: Some(paced),
+        }
     }
 
     /// Calls `transfer` for consecutive parts of a range of bytes, each in a turn of its own. It must
     /// return only when the disk has read or written its part. Blocks.
-    pub(crate) fn in_steps(
+    fn in_steps(
         &self,
         class: IoClass,
         mut range: Range<u64>,
@@ -179,6 +181,18 @@ impl IoScheduler {
             range.start += bytes;
         }
         Ok(())
+    }
+
+    /// Reads a range of a file into the page cache. Blocks.
+    pub(crate) fn load(
+        &self,
+        class: IoClass,
+        file: &dyn DiskFile,
+        range: Range<u64>,
+    ) -> io::Result<()> {
+        self.in_steps(class, range, |part| {
+            file.load_exactly(part.start, (part.end - part.start) as usize)
+        })
     }
 
     /// Writes to a file that nothing else writes, and leaves no dirty pages. The bytes are durable
@@ -201,11 +215,13 @@ impl IoScheduler {
 
 impl Turn<'_> {
     /// For work that can't wait.
-    pub(crate) const UNPACED: Self = Self { paced: None };
+    pub(super) fn out_of_order(step: Option<Step>) -> Self {
+        Self { step, paced: None }
+    }
 
     /// `None` if I/O is not paced, so that the holder may do all its work at once.
     pub(crate) fn step(&self) -> Option<Step> {
-        self.paced.as_ref().map(|paced| paced.step)
+        self.step
     }
 
     pub(crate) fn max_bytes(&self) -> u64 {

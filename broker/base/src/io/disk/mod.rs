@@ -146,6 +146,11 @@ pub trait DiskFile: ReadAt {
     /// Reads `len` bytes, or as many as there are, into the page cache without copying them. Does
     /// nothing on a platform without `sendfile`.
     fn load(&self, position: u64, len: usize) -> io::Result<()>;
+    /// Like `load`, but the kernel reads no further ahead, so that the disk is idle afterwards. That
+    /// takes more CPU time.
+    fn load_exactly(&self, position: u64, len: usize) -> io::Result<()> {
+        self.load(position, len)
+    }
     /// Removes the clean pages before `end` from the page cache, if the platform can.
     fn evict_before(&self, end: u64) -> io::Result<()>;
     /// Truncates the file, or extends it with zeros.

@@ -317,6 +317,10 @@ impl DiskFile for WatchedFile {
         self.watch("read", |file| file.load(position, len))
     }
 
+    fn load_exactly(&self, position: u64, len: usize) -> io::Result<()> {
+        self.watch("read", |file| file.load_exactly(position, len))
+    }
+
     fn evict_before(&self, end: u64) -> io::Result<()> {
         self.watch("fadvise", |file| file.evict_before(end))
     }

@@ -223,6 +223,13 @@ impl LeaderReplicas for FakeLeaders {
         })
     }
 
+    fn bytes_from(&self, led: LedPartition, from: Offset) -> Result<u64, NotLeading> {
+        self.with_log(led, |log| {
+            let later = log.records.iter().filter(|batch| batch.base >= from);
+            later.map(|batch| batch.bytes.len() as u64).sum()
+        })
+    }
+
     fn leader_offsets(&self, led: LedPartition) -> Result<LeaderOffsets, NotLeading> {
         self.with_log(led, |log| log.offsets())
     }

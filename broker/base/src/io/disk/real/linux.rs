@@ -18,6 +18,9 @@ use super::Platform;
 use crate::io::disk::aligned::AlignedBuffer;
 use crate::io::disk::{BLOCK_BYTES, PageWrite};
 
+/// The kernel cuts a longer `POSIX_FADV_WILLNEED` to the largest request of the disk, which is rarely less.
+const ADVICE_BYTES: u64 = 256 << 10;
+
 /// The first version of Linux whose `syncfs` reports failed writeback. Before, it succeeds although
 /// data could not be written back (syncfs(2), "NOTES").
 const FIRST_REPORTING_KERNEL: (u32, u32) = (5, 8);
@@ -128,6 +131,18 @@ impl Platform for LinuxDisk {
             }
         }
         Ok(())
+    }
+
+    /// Reads only the last byte of each piece, because reading a page may trigger the kernel's readahead.
+    fn load_exactly(file: &File, position: u64, len: usize) -> io::Result<()> {
+        let end = position + len as u64;
+        let pieces = (position..end).step_by(ADVICE_BYTES as usize);
+        let mut pieces = pieces.map(|start| start..end.min(start + ADVICE_BYTES));
+        for piece in pieces.clone() {
+            let len = NonZeroU64::new(piece.end - piece.start);
+            fadvise(file, piece.start, len, Advice::WillNeed)?;
+        }
+        pieces.try_for_each(|piece| file.read_at(&mut [0], piece.end - 1).map(drop))
     }
 
     fn evict_before(file: &File, end: u64) -> io::Result<()> {

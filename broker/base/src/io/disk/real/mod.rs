@@ -62,6 +62,10 @@ trait Platform: Send + Sync + 'static {
     fn send_to(file: &File, socket: BorrowedFd<'_>, position: u64, len: usize)
     -> io::Result<usize>;
     fn load(file: &File, position: u64, len: usize) -> io::Result<()>;
+    /// See [`DiskFile::load_exactly`].
+    fn load_exactly(file: &File, position: u64, len: usize) -> io::Result<()> {
+        Self::load(file, position, len)
+    }
     fn evict_before(file: &File, end: u64) -> io::Result<()>;
     fn write_pages(file: &File, step: PageWrite) -> io::Result<()>;
     /// See [`Disk::syncfs_reports_errors`].
@@ -277,6 +281,10 @@ impl<P: Platform> DiskFile for RealFile<P> {
 
     fn load(&self, position: u64, len: usize) -> io::Result<()> {
         P::load(&self.0, position, len)
+    }
+
+    fn load_exactly(&self, position: u64, len: usize) -> io::Result<()> {
+        P::load_exactly(&self.0, position, len)
     }
 
     fn evict_before(&self, end: u64) -> io::Result<()> {

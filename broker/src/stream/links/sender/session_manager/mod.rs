@@ -19,6 +19,7 @@ use std::sync::Arc;
 
 use chronik_base::ids::{Offset, TopicPartition};
 pub(super) use producers::ProducerRead;
+use records::NEARLY_CAUGHT_UP_BYTES;
 pub(super) use records::{LogRead, READ_BYTES};
 use tokio::time::Instant;
 
@@ -57,6 +58,8 @@ pub(super) struct SessionManager {
     last_turn: u64,
     /// The sessions in `SessionPhase::ReadingProducers` whose read has not begun.
     producer_reads: BTreeSet<TopicPartition>,
+    /// The partitions that have left for the catch-up lane, and have not resumed here since.
+    catching_up: BTreeSet<TopicPartition>,
     /// The newest high watermarks and log starts that the follower has not been sent.
     unsent_offsets: PartitionMap<LeaderOffsets>,
     /// Records sent and not acknowledged.
@@ -85,6 +88,7 @@ impl SessionManager {
             read_order: BTreeSet::new(),
             last_turn: 0,
             producer_reads: BTreeSet::new(),
+            catching_up: BTreeSet::new(),
             unsent_offsets: PartitionMap::default(),
             in_flight: 0,
             timed_batch: None,
@@ -149,6 +153,14 @@ impl SessionManager {
         Some(session.led)
     }
 
+    /// Moves a partition from a live lane to the catch-up lane, or back.
+    fn hand_over(&mut self, partition: TopicPartition, output: &mut SessionOutput) {
+        if self.lane != Lane::CatchUp {
+            self.catching_up.insert(partition);
+        }
+        output.hand_over.extend(self.close(partition));
+    }
+
     /// Handles a frame from the follower. An error closes the link, because the follower broke the
     /// protocol.
     pub(super) fn handle_frame(
@@ -184,13 +196,18 @@ impl SessionManager {
         else {
             return;
         };
-        match self
-            .leaders
-            .resume_point(current.led, self.follower.node, state)
-        {
+        let (led, leaders) = (current.led, &self.leaders);
+        // One that comes back has fallen behind again while it changed lanes.
+        let may_leave = self.lane != Lane::CatchUp && !self.catching_up.remove(&led.partition);
+        match leaders.resume_point(led, self.follower.node, state) {
             Ok(resume_point) if resume_point.remote_prefix.is_some() => {
                 current.phase = SessionPhase::ReadingProducers(Box::new(resume_point));
                 self.producer_reads.insert(session.partition);
+            }
+            Ok(resume_point)
+                if may_leave && is_far_behind(&**leaders, led, resume_point.start_at) =>
+            {
+                self.hand_over(led.partition, output);
             }
             Ok(resume_point) => {
                 current.phase = SessionPhase::AwaitingReady {
@@ -279,7 +296,7 @@ impl SessionManager {
         if matches!(current.phase, SessionPhase::AwaitingFlush { .. })
             && current.acked_end == position
         {
-            output.hand_over.extend(self.close(ack.session.partition));
+            self.hand_over(ack.session.partition, output);
         }
         Ok(())
     }
@@ -368,4 +385,11 @@ fn find_current(
     sessions
         .get_mut(&session.partition)
         .filter(|current| current.id == session.id)
+}
+
+/// Whether a follower whose log ends here lacks so many committed records that they should be sent as
+/// background work. No producer waits for such a follower.
+fn is_far_behind(leaders: &dyn LeaderReplicas, led: LedPartition, end: Offset) -> bool {
+    (leaders.leader_offsets(led)).is_ok_and(|offsets| end < offsets.high_watermark)
+        && (leaders.bytes_from(led, end)).is_ok_and(|bytes| bytes > NEARLY_CAUGHT_UP_BYTES as u64)
 }

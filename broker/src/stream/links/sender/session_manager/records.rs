@@ -15,7 +15,7 @@ pub(crate) const READ_BYTES: usize = 1 << 20;
 /// A session on the live lane that has to read more than this moves to the catch-up lane.
 const MAX_LIVE_READ_BYTES: usize = 4 << 20;
 /// A partition is nearly caught up once a read reaches the end of the log in fewer bytes than this.
-const NEARLY_CAUGHT_UP_BYTES: usize = READ_BYTES / 4;
+pub(super) const NEARLY_CAUGHT_UP_BYTES: usize = READ_BYTES / 4;
 
 /// A read of the log for one session. The link runs it, and passes the result to
 /// `SessionManager::handle_read`.
@@ -48,7 +48,7 @@ impl SessionManager {
             let session = self.sessions.get(&partition);
             if session.is_some_and(ReplicationSession::is_subscribed) {
                 self.counts.overflows += 1;
-                output.hand_over.extend(self.close(partition));
+                self.hand_over(partition, output);
             }
         }
     }
@@ -215,7 +215,7 @@ impl SessionManager {
                 // This node stopped leading during the read, and truncated its log below `live_from`.
                 self.back_off(partition, now);
             } else if reading.bytes > MAX_LIVE_READ_BYTES {
-                output.hand_over.extend(self.close(partition));
+                self.hand_over(partition, output);
             }
             return;
         }
@@ -248,7 +248,7 @@ impl SessionManager {
         match self.leaders.leader_offsets(session.led) {
             Err(NotLeading) => self.back_off(partition, now),
             Ok(_) if nearly_caught_up && position == session.acked_end => {
-                output.hand_over.extend(self.close(partition));
+                self.hand_over(partition, output);
             }
             Ok(leader_offsets) => {
                 self.unsent_offsets.insert(partition, leader_offsets);
