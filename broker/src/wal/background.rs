@@ -95,7 +95,7 @@ impl SyncPass {
                 bytes: LATE_STEPS as u64 * step.bytes,
                 files: LATE_STEPS * step.files,
             })),
-            Urgency::Awaited => Turn::out_of_order(None),
+            Urgency::Immediate => Turn::out_of_order(None),
         };
         if turn.step().is_some() {
             return writeback::sync_step(context, &mut self.files, &turn);

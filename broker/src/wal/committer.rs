@@ -155,9 +155,8 @@ impl Committer {
         let is_closing = is_quiet && self.shutdown_waiter.is_some();
         let needs_sync_pass =
             result == StepResult::Blocked || (is_closing && !self.jobs.is_all_synced());
-        let is_short = self.pacing.is_bandwidth_short;
         self.jobs
-            .start(&self.context, &mut self.ring, needs_sync_pass, is_short);
+            .start(&self.context, &mut self.ring, needs_sync_pass, &self.pacing);
         if is_closing && self.jobs.is_all_synced() {
             self.close_journal()?;
             self.shutdown_waiter.take().into_iter().for_each(notify);
@@ -229,11 +228,8 @@ impl Committer {
             self.add_entries(&mut round);
             writeback_bytes = self.context.options.writeback_bytes;
         }
-        self.jobs.note_written(
-            &round.files,
-            writeback_bytes,
-            self.pacing.is_bandwidth_short,
-        );
+        self.jobs
+            .note_written(&round.files, writeback_bytes, &self.pacing);
         let counters = &self.context.counters;
         add(
             &counters.overlapping_rounds,

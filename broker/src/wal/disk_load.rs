@@ -18,6 +18,11 @@ const CONGESTED_WINDOWS: u32 = 4;
 const CONGESTED_LATENCIES: u32 = 4;
 /// Smaller rounds measure the latency. If they are slow, it is not because of their bytes.
 const LARGE_ROUND_BYTES: u64 = 64 << 10;
+/// A larger round has more than one request of the largest usual size. If most bytes are in such rounds,
+/// the node is flooded.
+const FLOOD_ROUND_BYTES: u64 = 1280 << 10;
+/// That is judged over about so many windows.
+const FLOOD_WINDOWS: i64 = 16;
 /// The bandwidth that is assumed until more was seen, in bytes per second: that of the smallest
 /// cloud volumes.
 const MIN_BANDWIDTH: f64 = 125e6;
@@ -43,6 +48,9 @@ const FORGETTING: f64 = 0.001;
 pub(super) struct Pacing {
     /// Whether the disk is too slow to write everything twice.
     pub(super) is_bandwidth_short: bool,
+    /// Whether appends queue up for the rounds. Then their latency is high anyway, and syncing files in
+    /// steps would only cost CPU time.
+    pub(super) is_flooded: bool,
     /// A file with at least so many queued bytes is synced directly.
     pub(super) direct_bytes: u64,
     /// The most rounds that are written at once.
@@ -61,6 +69,7 @@ impl Pacing {
     pub(super) fn unmeasured(options: &WalOptions) -> Self {
         Self {
             is_bandwidth_short: false,
+            is_flooded: false,
             direct_bytes: options.direct_sync_bytes as u64,
             rounds: MAX_ROUNDS,
             group_bytes: u64::MAX,
@@ -94,6 +103,8 @@ pub(super) struct DiskLoad {
     highest_rate: f64,
     congested_windows: u32,
     paced_turns: u64,
+    /// The recent bytes in the rounds of a flood, less those in other rounds.
+    flood_balance: i64,
     /// While bandwidth is short: when the journal is tried again.
     next_trial: Option<Instant>,
     last_trial: Option<Instant>,
@@ -113,6 +124,7 @@ impl DiskLoad {
             highest_rate: 0.0,
             congested_windows: 0,
             paced_turns: 0,
+            flood_balance: 0,
             next_trial: None,
             last_trial: None,
             trial_interval: FIRST_TRIAL,
@@ -120,6 +132,8 @@ impl DiskLoad {
     }
 
     pub(super) fn record_round(&mut self, bytes: u64, took: Duration) {
+        let sign = if bytes > FLOOD_ROUND_BYTES { 1 } else { -1 };
+        self.flood_balance += sign * bytes as i64;
         let window = &mut self.window;
         window.bytes += bytes;
         let latency = self.latency.map_or(took, |latency| latency.min(took));
@@ -160,6 +174,8 @@ impl DiskLoad {
 
     fn judge_window(&mut self, length: Duration, now: Instant) {
         let window = std::mem::take(&mut self.window);
+        let windows = (length.div_duration_f64(WINDOW) as i64).min(FLOOD_WINDOWS);
+        self.flood_balance -= self.flood_balance * windows / FLOOD_WINDOWS;
         let rate = window.bytes as f64 / length.as_secs_f64();
         if self.next_trial.is_none() {
             self.highest_rate *= 1.0 - FORGETTING;
@@ -223,6 +239,8 @@ impl DiskLoad {
                 latency,
                 (MIN_BANDWIDTH * 2.0 * latency.as_secs_f64()) as u64,
             )),
+            // Not for the few rounds after a stall.
+            is_flooded: self.flood_balance > FLOOD_WINDOWS * FLOOD_ROUND_BYTES as i64 / 2,
             ..self.unmeasured
         };
         if self.next_trial.is_some() {

@@ -144,6 +144,7 @@ impl Stepper {
         let direct_sync_bytes = self.context.options.direct_sync_bytes as u64;
         let pacing = &mut self.committer.pacing;
         pacing.is_bandwidth_short = random.below(4) == 0;
+        pacing.is_flooded = random.below(8) == 0;
         pacing.direct_bytes = (direct_sync_bytes >> random.below(3)).max(1);
         pacing.rounds = 1 + random.below(MAX_ROUNDS as u64) as usize;
         pacing.group_bytes = 1 + random.below(20_000);

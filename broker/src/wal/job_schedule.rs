@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::context::WalContext;
+use super::disk_load::Pacing;
 use super::file::{MAX_FILES_SYNCED_SINGLY, WalFile};
 use super::file_appends::FileAppends;
 use super::journal::ring::JournalRing;
@@ -12,7 +13,7 @@ use super::stats::add;
 
 /// A sync pass begins when so many eighths of the journal are unspent.
 const DUE_EIGHTHS: u64 = 3;
-/// From here on a flood would fill the journal before a paced pass ends.
+/// While bandwidth is short, the journal would be full before a paced pass ends from here.
 const FLOODED_EIGHTHS: u64 = 4;
 /// From here on a pass no longer waits for turns.
 const LATE_EIGHTHS: u64 = 6;
@@ -65,14 +66,14 @@ impl JobSchedule {
     }
 
     /// Notes that a round has written to these files. Each is written back whenever it has grown by
-    /// `writeback_bytes`, or by less if many files are written and bandwidth is not short.
+    /// `writeback_bytes`, or by less if many files are written and the node is not at its limit.
     pub(super) fn note_written(
         &mut self,
         round: &[FileAppends],
         writeback_bytes: u64,
-        is_bandwidth_short: bool,
+        pacing: &Pacing,
     ) {
-        let divisor = if is_bandwidth_short {
+        let divisor = if pacing.is_bandwidth_short || pacing.is_flooded {
             1
         } else {
             self.unsynced_files().div_ceil(FILES_WITH_FULL_WRITEBACK)
@@ -115,12 +116,16 @@ impl JobSchedule {
         context: &WalContext,
         ring: &mut JournalRing,
         needs_sync_pass: bool,
-        is_bandwidth_short: bool,
+        pacing: &Pacing,
     ) {
         let live_eighths = ring.live_eighths();
-        let urgency = if needs_sync_pass || (is_bandwidth_short && live_eighths >= FLOODED_EIGHTHS)
-        {
-            Urgency::Awaited
+        let is_flooded = if pacing.is_bandwidth_short {
+            live_eighths >= FLOODED_EIGHTHS
+        } else {
+            pacing.is_flooded
+        };
+        let urgency = if needs_sync_pass || is_flooded {
+            Urgency::Immediate
         } else if live_eighths >= LATE_EIGHTHS {
             Urgency::Late
         } else {

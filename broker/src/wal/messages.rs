@@ -75,8 +75,8 @@ pub(super) enum Urgency {
     InTime,
     /// The journal is running out. It does large steps, and waits for no turn.
     Late,
-    /// Commits or the shutdown wait for it, or soon will. It does everything at once.
-    Awaited,
+    /// Commits or the shutdown wait for it, or the node is flooded. It does everything at once.
+    Immediate,
 }
 
 /// Syncs all files that have journal records before `upto`. Afterwards those records are spent:

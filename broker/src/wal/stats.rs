@@ -31,7 +31,7 @@ pub struct WalStats {
     pub refused: u64,
     /// Background passes that synced files.
     pub sync_passes: u64,
-    /// Those of them that did not wait for their turns, because the journal or the open files ran out.
+    /// Those of them that did not wait for their turns, although there were commits.
     pub urgent_sync_passes: u64,
     /// Steps of background I/O that were paced.
     pub paced_steps: u64,

@@ -2,10 +2,12 @@
 
 use chronik_base::io::disk::sim::{Operation, RecordedOperation};
 
+use super::compaction::{fill, newest_values};
 use super::transactions::files_with_suffix;
 use super::*;
 use crate::log::checkpoint_policy::{MAX_SNAPSHOT_AGE_MS, MIN_SNAPSHOTS_BY_AGE};
 use crate::log::{checkpoint, files};
+use crate::wal::Step;
 
 fn start() -> Node {
     let options = WalOptions {
@@ -198,4 +200,43 @@ fn before_format_4_each_checkpoint_has_the_snapshots_that_release_0_2_expects() 
         let snapshots = files_with_suffix(&node.disk, ".snapshot");
         assert!(snapshots.contains(&files::snapshot_path(folder(), end)));
     }
+}
+
+/// What the compaction of ten logs does beside so many idle ones, with paced background I/O.
+fn compaction_beside(idle_logs: i32) -> Vec<RecordedOperation> {
+    let node = start();
+    node.use_format(6);
+    let config = Arc::new(LogConfig {
+        segment_bytes: 3000,
+        min_cleanable_dirty_ratio: 0.0,
+        ..compacted()
+    });
+    let open = |index| (node.manager).open_or_create("topic", id(1, index), config.clone());
+    let logs: Vec<_> = (0..10 + idle_logs)
+        .map(|it| open(it).expect("made"))
+        .collect();
+    node.maintain();
+    let records: Vec<_> = (0..90).map(|it| (it % 30, Some(it.into()))).collect();
+    logs[..10].iter().for_each(|log| fill(&node, log, &records));
+    let (bytes, files) = (512, 2);
+    node.wal
+        .scheduler()
+        .set_fixed_step(Some(Step { bytes, files }));
+    let before = newest_values(&logs[0]);
+    let recorded = node.disk.record(|| maintain_after(&node, 60_000));
+    assert!(read_all(&logs[9]).len() < records.len());
+    assert_eq!(newest_values(&node.crash(1).log(compacted())), before);
+    recorded
+}
+
+#[test]
+fn a_compaction_writes_in_steps_and_the_same_however_many_logs_are_idle() {
+    let [few, many] = [100, 500].map(compaction_beside);
+    assert_eq!(
+        total(&few, Operation::Write, ""),
+        total(&many, Operation::Write, "")
+    );
+    let (steps, bytes) = total(&few, Operation::WritePages, ".cleaned");
+    assert!(steps > 20 && bytes <= steps * 512, "{steps}, {bytes}");
+    assert_eq!(total(&few, Operation::Sync, ".cleaned").1, 0);
 }

@@ -186,7 +186,17 @@ impl WalRun<'_> {
             let model = &mut self.files[index];
             model.frames.extend(uids);
             model.pending.insert(token, model.frames.len());
-            append(&self.wal, &model.file, model.length, &data, token);
+            let admission = if self.random.random_ratio(1, 5) {
+                catch_up()
+            } else {
+                Admission::unbounded()
+            };
+            append_admitted(
+                &self.wal,
+                &model.file,
+                (model.length, &data, token),
+                admission,
+            );
             model.length += data.len() as u64;
         }
     }
@@ -199,9 +209,8 @@ impl WalRun<'_> {
 
     /// Begins rounds and direct syncs that overlap with those before.
     fn begin(&mut self) -> Step {
-        let pacing = self.stepper.pacing();
-        pacing.is_bandwidth_short = self.random.random_ratio(1, 4);
-        pacing.group_bytes = self.random.random_range(1..20_000);
+        let seed = self.random.random();
+        (self.stepper).draw_pacing(&chronik_base::io::rng::Rng::seeded(seed));
         let done = self.stepper.begin().map(drop);
         self.listen();
         done

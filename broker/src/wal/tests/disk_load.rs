@@ -119,3 +119,35 @@ fn rounds_overlap_only_on_a_slow_disk() {
     };
     assert_eq!((rounds(200), rounds(1000)), (1, 4));
 }
+
+#[test]
+fn rounds_that_wait_for_paced_background_io_are_no_shortage_of_bandwidth() {
+    let becomes_short = |has_paced_io: bool| {
+        let mut disk = Model::new(1000, 125.0);
+        disk.run(0.1, 1.0);
+        (1..200).any(|round| {
+            disk.load
+                .record_paced_turns(round * u64::from(has_paced_io));
+            disk.load.record_round(150_000, Duration::from_millis(5));
+            disk.now += Duration::from_millis(5);
+            disk.load.pacing(disk.now).is_bandwidth_short
+        })
+    };
+    assert_eq!((becomes_short(true), becomes_short(false)), (false, true));
+}
+
+#[test]
+fn only_lasting_large_rounds_are_a_flood() {
+    let mut disk = Model::new(100, 2000.0);
+    let mut run = |rounds, bytes, ms| {
+        (0..rounds).fold(false, |_, _| {
+            disk.load.record_round(bytes, Duration::from_micros(300));
+            disk.now += Duration::from_millis(ms);
+            disk.load.pacing(disk.now).is_flooded
+        })
+    };
+    assert!(!run(200, 1 << 20, 10));
+    assert!(!run(1, 9 << 20, 300), "a stall");
+    assert!(run(200, 2 << 20, 10));
+    assert!(!run(1, 4096, 1000), "it has ended");
+}

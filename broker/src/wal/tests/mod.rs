@@ -14,6 +14,7 @@ mod inline_commit;
 mod old_kernel;
 mod overlap;
 mod round_workers;
+mod scheduling;
 mod threads;
 mod writeback;
 
@@ -78,6 +79,23 @@ impl RecordingListener {
 }
 
 fn append(wal: &GroupCommitWal, file: &Arc<WalFile>, position: u64, data: &[u8], token: u64) {
+    append_admitted(wal, file, (position, data, token), Admission::unbounded());
+}
+
+/// The admission of an append that nobody waits for. It takes no room in the queue.
+fn catch_up() -> Admission {
+    Admission {
+        is_catch_up: true,
+        ..Admission::unbounded()
+    }
+}
+
+fn append_admitted(
+    wal: &GroupCommitWal,
+    file: &Arc<WalFile>,
+    (position, data, token): (u64, &[u8], u64),
+    admission: Admission,
+) {
     let data = Bytes::copy_from_slice(data);
     wal.append(
         file,
@@ -86,7 +104,7 @@ fn append(wal: &GroupCommitWal, file: &Arc<WalFile>, position: u64, data: &[u8],
             position,
             data,
             token,
-            admission: Admission::unbounded(),
+            admission,
         },
     );
 }

@@ -5,7 +5,6 @@ use std::io;
 use chronik_base::io::disk::sim::Operation;
 
 use super::*;
-use crate::wal::file::MAX_FILES_SYNCED_SINGLY;
 
 const STEP: usize = 1024;
 const EIO: i32 = 5;
@@ -57,15 +56,8 @@ fn a_file_is_written_back_once_for_each_step_and_acknowledged_before() {
     assert_eq!(run_jobs(&mut f), 0);
     assert_eq!(f.wal.stats().sync_passes, 0);
 
-    // Without the journal, the file has what was written back.
-    f.disk.sync_dir(Path::new("/data/wal")).expect("synced");
-    for folder in ["/data/wal/topic", "/data/wal/topic/0"] {
-        f.disk.sync_dir(Path::new(folder)).expect("synced");
-    }
-    for seed in 0..20 {
-        let kept = contents(&f.disk.crash(seed), f.file.path()).expect("there");
-        assert_eq!(kept[..STEP], [7; STEP], "seed {seed}");
-    }
+    let recorded = f.disk.record(|| f.file.sync().expect("synced"));
+    assert_eq!(recorded[0].bytes, STEP, "the sync finds only the last step");
 }
 
 #[test]
@@ -83,7 +75,7 @@ fn jobs_for_one_file_do_not_pile_up_behind_a_slow_disk() {
 fn a_failed_writeback_is_fatal_and_no_later_sync_hides_it() {
     let mut f = fixture(Durability::Fsync);
     grow(&mut f, STEP);
-    f.disk.fail(Operation::Sync, FILE, 1, EIO);
+    f.disk.fail(Operation::WritePages, FILE, 1, EIO);
     let error = f.stepper.run_job().expect_err("the sync fails").to_string();
     assert!(error.starts_with(&format!("write back {FILE}")), "{error}");
 
@@ -97,7 +89,8 @@ fn a_failed_writeback_is_fatal_and_no_later_sync_hides_it() {
 }
 
 #[test]
-fn few_jobs_wait_even_if_many_files_are_busy() {
+fn many_busy_files_are_written_back_in_smaller_parts_and_after_a_sync_pass() {
+    const FILES: usize = 128;
     let options = WalOptions {
         writeback_bytes: STEP as u64,
         journal_file_bytes: 4 << 20,
@@ -105,17 +98,25 @@ fn few_jobs_wait_even_if_many_files_are_busy() {
         ..options()
     };
     let mut f = Fixture::open(&SimDisk::new(), options);
-    let files: Vec<_> = (0..2 * MAX_FILES_SYNCED_SINGLY)
+    let files: Vec<_> = (0..FILES)
         .map(|n| PathBuf::from(format!("/data/wal/busy/{n}/0.log")))
         .map(|path| f.wal.file(path, Weak::<RecordingListener>::new()))
         .collect();
-    for token in 0..2 {
+    let mut tokens = 0..;
+    let mut grow_all = |f: &mut Fixture| {
+        let token = tokens.next().expect("endless");
         for file in &files {
-            append(&f.wal, file, token * STEP as u64, &[7; STEP], token);
+            append(&f.wal, file, token * STEP as u64 / 8, &[7; STEP / 8], token);
         }
         while f.stepper.commit().expect("committed") {}
-        assert_eq!(run_jobs(&mut f), MAX_FILES_SYNCED_SINGLY);
-    }
+    };
+    grow_all(&mut f);
+    run_jobs(&mut f);
+    grow_all(&mut f);
+    assert_eq!(run_jobs(&mut f), FILES);
+    grow_all(&mut f);
+    f.stepper.sync_all().expect("synced");
+    assert_eq!(run_jobs(&mut f), FILES, "the pass has not waited for them");
 }
 
 #[test]

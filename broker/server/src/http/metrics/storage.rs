@@ -199,7 +199,7 @@ impl Collector for WalCollector {
             ),
             (
                 "chronik_wal_urgent_background_syncs",
-                "Background passes that were not paced, because commits would soon have had to wait for them",
+                "Background passes that were not paced, because the journal was running out or the node was flooded",
                 sum(&|it| it.urgent_sync_passes),
             ),
             (

@@ -105,6 +105,14 @@ impl FakeLeaders {
         set.expect("the partition is led");
     }
 
+    /// As if another follower had acknowledged everything before this offset.
+    pub(crate) fn set_high_watermark(&self, index: i32, end: i64) {
+        let set = self.with_log(led_partition(index), |log| {
+            log.acked = BTreeMap::from([(NodeId::new(i32::MAX), Offset::new(end))]);
+        });
+        set.expect("the partition is led");
+    }
+
     pub(crate) fn has_subscribers(&self, index: i32) -> bool {
         self.logs
             .lock()

@@ -72,6 +72,14 @@ impl Leader {
     /// Receives `FollowerState` and `Ready` from a follower that has all records below `end`.
     /// Returns the answer to `Ready`.
     fn start_session(&mut self, session: PartitionSession, end: i64) -> SessionOutput {
+        let answer = self.receive_state(session, end);
+        assert!(
+            matches!(&answer.frames[..], [Frame::ResumePoint(_, point)] if point.start_at.get() == end)
+        );
+        self.receive(Frame::Ready(session))
+    }
+
+    fn receive_state(&mut self, session: PartitionSession, end: i64) -> SessionOutput {
         let end = Offset::new(end);
         let state = FollowerState {
             epochs: vec![],
@@ -80,11 +88,7 @@ impl Leader {
             high_watermark: None,
             starts_at_remote_end: false,
         };
-        let answer = self.receive(Frame::FollowerState(session, state));
-        assert!(
-            matches!(&answer.frames[..], [Frame::ResumePoint(_, point)] if point.start_at == end)
-        );
-        self.receive(Frame::Ready(session))
+        self.receive(Frame::FollowerState(session, state))
     }
 
     fn take_live_updates(&mut self) -> SessionOutput {
@@ -233,6 +237,24 @@ fn a_partition_far_behind_moves_to_the_catch_up_lane() {
     assert_eq!(handed_over.concat(), [led_partition(0)]);
     assert!(!leader.leaders.has_subscribers(0));
     assert_eq!(leader.sessions.partition_count(), 0);
+}
+
+#[test]
+fn a_follower_that_lacks_many_committed_records_gets_none_on_the_live_lane_until_it_returns() {
+    let mut leader = Leader::new(Lane::Live(0), 1 << 20);
+    leader.leaders.lead(0, &[2]);
+    for base in 0..3 {
+        leader.leaders.append(0, large_batch(base, READ_BYTES));
+    }
+    leader.leaders.set_high_watermark(0, 2);
+    let mut numbers = 1..;
+    let leaves = [0, 0, 2, 1].map(|end| {
+        leader.open_session(0);
+        let answer = leader.receive_state(session(0, numbers.next().expect("endless")), end);
+        assert_eq!(answer.frames.len() + answer.hand_over.len(), 1);
+        answer.hand_over == [led_partition(0)]
+    });
+    assert_eq!(leaves, [true, false, false, true]);
 }
 
 #[test]
