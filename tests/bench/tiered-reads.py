@@ -108,8 +108,7 @@ def consume(connection: Connection, start: int, end: int) -> int:
     total, deadline = 0, time.monotonic() + TIMEOUT_SECONDS
     while start < end:
         assert time.monotonic() < deadline, f"a consumer has only got to offset {start}"
-        # With room for more, the node would download the next block, and hold it for this consumer.
-        response = connection.call(fetch_request("t", 1, start, min(MIB, (end - start) * BATCH_BYTES)))
+        response = connection.call(fetch_request("t", 1, start, MIB))
         # The error code comes after the ids, and the records after the offsets and the aborted transactions.
         assert bytes(response[23:25]) == b"\0\0", f"error {int.from_bytes(response[23:25], 'big')} at offset {start}"
         position = 49
@@ -180,14 +179,14 @@ def compare_rates() -> None:
 
 
 def measure_many_readers(pid: int) -> None:
-    # Whole blocks, so that each is needed once.
-    each = RECORDS // MANY_READERS // 16 * 16
+    # Each reads a third of its part, and stops within a block. The node can't know that it won't come back.
+    each = RECORDS // MANY_READERS
     wait_until("a leader", is_remote)
     connections = [Connection() for _ in range(MANY_READERS)]
     idle, start, cached = resident_mebibytes(pid), time.perf_counter(), 0.0
 
     def read(index: int) -> tuple[int, float]:
-        return consume(connections[index], index * each, (index + 1) * each), time.perf_counter() - start
+        return consume(connections[index], index * each, index * each + each // 3), time.perf_counter() - start
 
     with ThreadPoolExecutor(MANY_READERS) as pool:
         readers = [pool.submit(read, index) for index in range(MANY_READERS)]

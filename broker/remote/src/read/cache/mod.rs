@@ -4,6 +4,7 @@
 //! The cache is keyed by offsets, not by objects. The records below a replica's local start never
 //! change within a leader epoch, so an entry stays valid when an upload replaces its object or the manifest.
 
+mod patience;
 mod schedule;
 mod slot;
 
@@ -15,6 +16,7 @@ use chronik_core::stream::DataWaiter;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use self::patience::Patience;
 pub(super) use self::schedule::Job;
 pub(super) use self::slot::{Location, Priority};
 use self::slot::{ReadAhead, Slot, SlotState};
@@ -65,6 +67,7 @@ pub(super) struct BlockCache {
     pinned: Arc<MemoryPool>,
     readers: SequentialReaders,
     quota: FetchQuota,
+    patience: Patience,
     /// The running jobs of each kind.
     locating: usize,
     downloading: usize,
@@ -87,6 +90,7 @@ impl BlockCache {
             pinned: MemoryPool::new(options.memory_bytes / PINNED_DIVISOR),
             readers: SequentialReaders::default(),
             quota: FetchQuota::default(),
+            patience: Patience::new(),
             locating: 0,
             downloading: 0,
             starved_since: None,
@@ -119,6 +123,7 @@ impl BlockCache {
         let Some(id) = found else {
             if cursor.priority == Priority::Lookup || !self.is_full() {
                 self.stats.cache_misses += 1;
+                self.patience.note_miss(cursor.log, cursor.offset);
                 self.insert(Slot::new(cursor, None, now));
             }
             return Ok(None);
@@ -129,6 +134,7 @@ impl BlockCache {
         match &mut slot.state {
             SlotState::Ready(ready) => {
                 self.stats.cache_hits += 1;
+                ready.is_awaited = false;
                 let mut pin = ready.pin.upgrade();
                 if pin.is_none() && self.pinned.has_room(slot.bytes) {
                     let new = Arc::new(ChunkPin {

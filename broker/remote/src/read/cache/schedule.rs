@@ -2,8 +2,9 @@
 //!
 //! With more readers than fit, a plain LRU cache would evict blocks before their readers have got
 //! them. Here a chunk is *held* until a reader has reached its end, and downloads queue for the memory
-//! of chunks that are not held. So each block is downloaded once. Only if the queue gets no memory at
-//! all for [`MIN_HOLD_TIME`] do requests that wait take it from readers that are slow or gone.
+//! of chunks that are not held. So each block is downloaded once. Only requests that wait take memory
+//! from readers that are slow or gone: that of a chunk which was unused for the time that `patience`
+//! allows, or of any if the queue has got none for [`MIN_HOLD_TIME`].
 
 use std::time::Duration;
 
@@ -19,6 +20,14 @@ const MIN_HOLD_TIME: Duration = Duration::from_secs(1);
 /// How often a queue is checked again. Time ends holds, and refills the quota.
 const QUEUE_INTERVAL: Duration = Duration::from_millis(50);
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Which held chunks a download may evict.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum HeldChunks {
+    Kept,
+    EvictedIfUnused,
+    Evicted,
+}
 
 /// I/O for the slot with this id.
 #[derive(Debug)]
@@ -53,7 +62,7 @@ impl BlockCache {
         self.start_locating(&mut jobs);
         let is_idle = self.slots.is_empty() && self.readers.is_empty();
         let interval = if has_queue {
-            QUEUE_INTERVAL
+            QUEUE_INTERVAL.min(self.patience.time())
         } else {
             EXPIRY_INTERVAL
         };
@@ -78,18 +87,28 @@ impl BlockCache {
         let is_starved = self
             .starved_since
             .is_some_and(|it| now >= it + MIN_HOLD_TIME);
-        while let Some(id) = self.next_in_queue(is_starved) {
+        let mut prefers_waiter = is_starved || self.is_turn_of_waiters;
+        while let Some(id) = self.next_in_queue(prefers_waiter) {
             let slot = &self.slots[&id];
             if !self.may_download(slot.priority) {
                 self.starved_since = None;
                 return true;
             }
-            if !self.make_room(slot.bytes, is_starved && slot.has_waiter(), now) {
+            let held = match (slot.has_waiter(), is_starved) {
+                (false, _) => HeldChunks::Kept,
+                (true, false) => HeldChunks::EvictedIfUnused,
+                (true, true) => HeldChunks::Evicted,
+            };
+            if !self.make_room(slot.bytes, held, now) {
+                if !std::mem::replace(&mut prefers_waiter, true) {
+                    continue;
+                }
                 self.starved_since.get_or_insert(now);
                 return true;
             }
             self.starved_since = None;
-            self.is_turn_of_waiters = !self.is_turn_of_waiters;
+            self.is_turn_of_waiters = !prefers_waiter;
+            prefers_waiter = is_starved || self.is_turn_of_waiters;
             jobs.push(self.start_download(id, now));
         }
         self.starved_since = None;
@@ -98,8 +117,7 @@ impl BlockCache {
 
     /// Downloads with a waiter take turns with the others. Otherwise a slow consumer of very many
     /// partitions would delay all, or one that is busy with local partitions would get nothing.
-    fn next_in_queue(&self, is_starved: bool) -> Option<u64> {
-        let prefers_waiter = is_starved || self.is_turn_of_waiters;
+    fn next_in_queue(&self, prefers_waiter: bool) -> Option<u64> {
         let queue = self.slots.iter();
         let queue = queue.filter(|(_, it)| it.is_queued() && it.priority > Priority::ReadAhead);
         let rank = |slot: &Slot| {
@@ -131,7 +149,7 @@ impl BlockCache {
             if !has_queue
                 && held_bytes + bytes <= self.max_read_ahead_bytes()
                 && self.may_download(Priority::ReadAhead)
-                && self.make_room(bytes, false, now)
+                && self.make_room(bytes, HeldChunks::Kept, now)
             {
                 jobs.push(self.start_download(id, now));
             } else {
@@ -141,19 +159,26 @@ impl BlockCache {
     }
 
     /// Evicts the least recently used chunks until `bytes` fit. Returns false if they don't.
-    fn make_room(&mut self, bytes: usize, evicts_held: bool, now: Instant) -> bool {
+    fn make_room(&mut self, bytes: usize, held: HeldChunks, now: Instant) -> bool {
         while !self.memory.has_room(bytes) {
             let candidates = self.slots.iter().filter_map(|(id, slot)| {
                 let ready = slot.unused_chunk()?;
                 let is_held = slot.is_held(now);
-                let may_go = !is_held || (evicts_held && now >= ready.since + MIN_HOLD_TIME);
+                let is_unused = !ready.is_awaited && now >= slot.last_use + self.patience.time();
+                let may_go = !is_held
+                    || (held != HeldChunks::Kept && is_unused)
+                    || (held == HeldChunks::Evicted && now >= ready.since + MIN_HOLD_TIME);
                 may_go.then_some((is_held, slot.last_use, *id))
             });
-            let Some((_, _, id)) = candidates.min() else {
+            let Some((is_held, _, id)) = candidates.min() else {
                 // A batch can be larger than the cache. It must be readable all the same.
                 let is_oversize = bytes > self.memory.capacity() - self.pinned.capacity();
                 return is_oversize && self.memory.used() <= self.pinned.used();
             };
+            if is_held {
+                let slot = &self.slots[&id];
+                self.patience.note_eviction(slot.log, slot.offsets.clone());
+            }
             self.remove(id);
         }
         true

@@ -90,6 +90,8 @@ pub(super) struct ReadyChunk {
     pub(super) since: Instant,
     /// Whether a reader has reached its end.
     pub(super) is_consumed: bool,
+    /// Whether a request has waited for it, and none has read it since.
+    pub(super) is_awaited: bool,
 }
 
 pub(super) struct Slot {
@@ -141,6 +143,7 @@ impl Slot {
             pin: Weak::new(),
             since: now,
             is_consumed: false,
+            is_awaited: self.has_waiter(),
         });
         self.last_use = now;
         self.wake_waiters();

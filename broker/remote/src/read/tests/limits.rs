@@ -130,6 +130,44 @@ async fn readers_that_are_gone_delay_another_by_a_second() {
     assert!(started.elapsed() < Duration::from_secs(2));
 }
 
+#[tokio::test(start_paused = true)]
+async fn many_readers_that_stop_within_a_block_delay_each_other_only_at_first() {
+    let fixture = Fixture::new();
+    let (partition, _) = fixture.uniform_log("t", 400);
+    let options = room_for(10);
+    let reader = fixture.reader(options.clone());
+    let started = Instant::now();
+    let readers = (0..200).map(async |number| {
+        let first = 2 * number * BATCHES_PER_BLOCK;
+        consume(&reader, &partition, first..first + 1).await;
+        // Some fetches have room for the next block, and ask for it.
+        if number % 2 == 0 {
+            reader
+                .read(&request(&partition, first + BATCHES_PER_BLOCK))
+                .unwrap();
+        }
+    });
+    join_all(readers).await;
+    assert!(
+        started.elapsed() < Duration::from_secs(4),
+        "{:?}",
+        started.elapsed()
+    );
+    assert_stayed_within(&fixture, &reader, &options);
+
+    // Readers that come back get their blocks held again.
+    let before = reader.stats().downloaded_bytes;
+    let readers = (0..30).map(async |number| {
+        for offset in blocks(10 * number..10 * number + 10) {
+            consume(&reader, &partition, offset..offset + 1).await;
+            sleep(Duration::from_millis(100)).await;
+        }
+    });
+    join_all(readers).await;
+    let downloaded = (reader.stats().downloaded_bytes - before) / BLOCK_BYTES as u64;
+    assert!(downloaded < 400, "{downloaded} blocks");
+}
+
 /// It never waits, because some of its partitions always have records.
 #[tokio::test(start_paused = true)]
 async fn a_slow_consumer_of_many_partitions_wastes_no_download() {
