@@ -4,14 +4,15 @@
 use std::io;
 use std::path::Path;
 
-use chronik_base::io::disk::is_out_of_descriptors;
+use chronik_base::io::disk::{DiskFile, is_out_of_descriptors};
 
 use super::context::WalContext;
 use super::file::MAX_FILES_SYNCED_SINGLY;
 use super::journal::ring;
 use super::messages::{BackgroundJob, JobResult, Operation, SyncPass, Urgency};
-use super::scheduler::{IoClass, Step, Turn};
+use super::scheduler::{IoClass, IoScheduler, Step, Turn};
 use super::stats::add;
+use super::writeback::UnsyncedFiles;
 use super::{IoContext, WalError, writeback};
 
 /// A sync pass that is late does so many steps at once.
@@ -25,11 +26,21 @@ impl BackgroundJob {
     /// job keeps its waiters until it is dropped, so that `on_fatal` gets the error before they are
     /// notified.
     pub(super) fn step(&mut self, context: &WalContext) -> Result<bool, WalError> {
+        let write_zeros = |file: &dyn DiskFile, zeros: &[u8], position| {
+            let is_in_time = *context.urgency.lock() == Urgency::InTime;
+            let unpaced = IoScheduler::default();
+            let scheduler = if is_in_time {
+                &context.scheduler
+            } else {
+                &unpaced
+            };
+            scheduler.write(IoClass::Writeback, file, zeros, position)
+        };
         let result = match self {
             Self::WriteBack(file) => return writeback::write_back(context, file),
             Self::Sync(pass) => {
                 pass.step(context)?;
-                if !pass.files.is_empty() {
+                if !pass.unsynced.is_empty() {
                     return Ok(false);
                 }
                 JobResult::Synced(std::mem::take(pass))
@@ -37,13 +48,7 @@ impl BackgroundJob {
             Self::PrepareJournalFile(path, bytes) => {
                 let reserve = context.options.reserve_bytes;
                 let prepared = context.cache.with_descriptor(|| {
-                    ring::prepare(
-                        context.disk.as_ref(),
-                        &context.scheduler,
-                        path,
-                        *bytes,
-                        reserve,
-                    )
+                    ring::prepare(context.disk.as_ref(), &write_zeros, path, *bytes, reserve)
                 });
                 let file = postpone_without_descriptor(prepared, path)
                     .context("prepare journal file", path)?;
@@ -52,7 +57,7 @@ impl BackgroundJob {
             Self::CreateReserveFile => {
                 let reserve_file = &context.reserve_file;
                 let created = context.cache.with_descriptor(|| {
-                    reserve_file.create(&context.scheduler, context.options.reserve_bytes)
+                    reserve_file.create(&write_zeros, context.options.reserve_bytes)
                 });
                 postpone_without_descriptor(created, reserve_file.path())
                     .context("create", reserve_file.path())?;
@@ -78,10 +83,10 @@ fn postpone_without_descriptor<T: Default>(created: io::Result<T>, path: &Path) 
 
 impl SyncPass {
     fn step(&mut self, context: &WalContext) -> Result<(), WalError> {
-        if self.files.is_empty() {
+        if self.unsynced.is_empty() {
             return Ok(());
         }
-        let (scheduler, urgency) = (&context.scheduler, *context.sync_urgency.lock());
+        let (scheduler, urgency) = (&context.scheduler, *context.urgency.lock());
         let step = scheduler.step();
         if urgency != Urgency::InTime
             && step.is_some()
@@ -98,21 +103,23 @@ impl SyncPass {
             Urgency::Immediate => Turn::out_of_order(None),
         };
         if turn.step().is_some() {
-            return writeback::sync_step(context, &mut self.files, &turn);
+            return self.unsynced.step(context, &turn);
         }
-        if self.files.len() > MAX_FILES_SYNCED_SINGLY && context.disk.syncfs_reports_errors() {
+        if self.unsynced.files.len() > MAX_FILES_SYNCED_SINGLY
+            && context.disk.syncfs_reports_errors()
+        {
             self.sync_together(context)?;
-            self.files.clear();
+            self.unsynced = UnsyncedFiles::default();
         }
-        while !self.files.is_empty() {
-            writeback::sync_step(context, &mut self.files, &turn)?;
+        while !self.unsynced.is_empty() {
+            self.unsynced.step(context, &turn)?;
         }
         Ok(())
     }
 
     fn sync_together(&self, context: &WalContext) -> Result<(), WalError> {
-        let mut before = Vec::with_capacity(self.files.len());
-        for file in &self.files {
+        let mut before = Vec::with_capacity(self.unsynced.files.len());
+        for file in &self.unsynced.files {
             let writes = file.write_deferred().context("write", file.path())?;
             file.writeback.clear_dirty();
             before.push((file, writes, file.name_state()));

@@ -1,7 +1,7 @@
 //! The operations that the committer has accepted and not begun, in one queue for each file.
 //!
 //! The operations of a file keep their order, and those of different files overtake each other. So
-//! a caller that waits for everything before it gets a *barrier*.
+//! a caller that waits for everything before it gets a *barrier*. A retirement waits only for its file.
 
 use std::collections::VecDeque;
 use std::collections::hash_map::Entry;
@@ -24,7 +24,8 @@ pub(super) struct Ticket(Arc<()>);
 pub(super) enum FileOperation {
     Append(Append),
     Resume,
-    Retire,
+    /// With a ticket of its own.
+    Retire(Ticket),
 }
 
 /// What a file needs next.
@@ -34,14 +35,6 @@ pub(super) enum Need {
     /// A commit of appends. With the bytes of all its queued appends.
     Commit(u64),
     Retirement,
-}
-
-/// A caller that waits for all earlier operations.
-pub(super) enum Barrier {
-    /// Needs nothing else.
-    Notify(Completion),
-    /// Needs a sync pass afterwards.
-    SyncPass(Completion),
 }
 
 #[derive(Default)]
@@ -62,7 +55,8 @@ pub(super) struct Backlog {
     spare_queues: Vec<FileQueue>,
     arrived: VecDeque<Arc<WalFile>>,
     ticket: Ticket,
-    barriers: VecDeque<(Weak<()>, Barrier)>,
+    barriers: VecDeque<(Weak<()>, Completion)>,
+    retirements: Vec<(Weak<()>, Completion)>,
 }
 
 fn key(file: &Arc<WalFile>) -> usize {
@@ -70,13 +64,13 @@ fn key(file: &Arc<WalFile>) -> usize {
 }
 
 impl Backlog {
-    /// Whether no file has a queue, and no caller waits at a barrier.
+    /// Whether no file has a queue, and no caller waits.
     pub(super) fn is_empty(&self) -> bool {
-        self.queues.is_empty() && self.barriers.is_empty()
+        self.queues.is_empty() && !self.has_waiting_callers()
     }
 
-    pub(super) fn has_barriers(&self) -> bool {
-        !self.barriers.is_empty()
+    pub(super) fn has_waiting_callers(&self) -> bool {
+        !self.barriers.is_empty() || !self.retirements.is_empty()
     }
 
     pub(super) fn push(&mut self, file: Arc<WalFile>, operation: FileOperation) {
@@ -91,18 +85,30 @@ impl Backlog {
         queue.operations.push_back((operation, self.ticket.clone()));
     }
 
-    pub(super) fn push_barrier(&mut self, barrier: Barrier) {
-        let earlier = std::mem::take(&mut self.ticket);
-        self.barriers
-            .push_back((Arc::downgrade(&earlier.0), barrier));
+    pub(super) fn push_retirement(&mut self, file: Arc<WalFile>, done: Completion) {
+        let ticket = Ticket::default();
+        self.retirements.push((Arc::downgrade(&ticket.0), done));
+        self.push(file, FileOperation::Retire(ticket));
     }
 
-    /// The oldest barrier, if all operations before it are complete.
-    pub(super) fn next_passed_barrier(&mut self) -> Option<Barrier> {
+    /// The caller of a retirement that is complete.
+    pub(super) fn next_retired(&mut self) -> Option<Completion> {
+        let mut all = self.retirements.iter();
+        let at = all.position(|(ticket, _)| ticket.strong_count() == 0)?;
+        Some(self.retirements.swap_remove(at).1)
+    }
+
+    pub(super) fn push_barrier(&mut self, done: Completion) {
+        let earlier = std::mem::take(&mut self.ticket);
+        self.barriers.push_back((Arc::downgrade(&earlier.0), done));
+    }
+
+    /// The caller at the oldest barrier, if all operations before it are complete.
+    pub(super) fn next_passed_barrier(&mut self) -> Option<Completion> {
         let passed = self
             .barriers
             .pop_front_if(|(earlier, _)| earlier.strong_count() == 0);
-        passed.map(|(_, barrier)| barrier)
+        passed.map(|(_, done)| done)
     }
 
     /// Takes the next file with new operations. The caller holds it until `release`.
@@ -133,7 +139,7 @@ impl Backlog {
         loop {
             match queue.operations.front() {
                 None => return Need::Nothing,
-                Some((FileOperation::Retire, _)) => return Need::Retirement,
+                Some((FileOperation::Retire(_), _)) => return Need::Retirement,
                 Some((FileOperation::Resume, _)) => commit.refusing = false,
                 Some((FileOperation::Append(append), _)) if commit.refusing => {
                     queue.bytes -= append.data.len() as u64;
@@ -175,9 +181,9 @@ impl Backlog {
     }
 
     /// Takes the next operation of a file that needs a retirement.
-    pub(super) fn take_retirement(&mut self, file: &Arc<WalFile>) -> Ticket {
+    pub(super) fn take_retirement(&mut self, file: &Arc<WalFile>) -> [Ticket; 2] {
         match self.queue(file).operations.pop_front() {
-            Some((FileOperation::Retire, ticket)) => ticket,
+            Some((FileOperation::Retire(own), shared)) => [own, shared],
             _ => unreachable!("a file that needs a retirement has it first"),
         }
     }

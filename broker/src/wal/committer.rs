@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::backlog::{Backlog, Barrier, FileOperation, Need};
+use super::backlog::{Backlog, FileOperation, Need};
 use super::context::WalContext;
 use super::direct_sync::{DirectSyncs, SyncedFile};
 use super::disk_load::Pacing;
@@ -101,11 +101,8 @@ impl Committer {
                     self.backlog.push(file, FileOperation::Append(append));
                 }
                 Operation::Resume(file) => self.backlog.push(file, FileOperation::Resume),
-                Operation::Retire(file, done) => {
-                    self.backlog.push(file, FileOperation::Retire);
-                    self.backlog.push_barrier(Barrier::Notify(done));
-                }
-                Operation::SyncAll(done) => self.backlog.push_barrier(Barrier::SyncPass(done)),
+                Operation::Retire(file, done) => self.backlog.push_retirement(file, done),
+                Operation::SyncAll(done) => self.backlog.push_barrier(done),
                 Operation::Shutdown(done) => self.shutdown_waiter = Some(done),
                 Operation::TaskFinished(task) => self.finish(task),
                 Operation::JobFinished(result) => {
@@ -143,12 +140,15 @@ impl Committer {
                 &mut self.tasks,
             );
         }
-        while let Some(barrier) = self.backlog.next_passed_barrier() {
-            match barrier {
-                // A task that has failed closes the queue before it drops its tickets.
-                _ if self.context.queue.is_closed() => {}
-                Barrier::Notify(done) => notify(done),
-                Barrier::SyncPass(done) => self.jobs.await_sync_pass(done),
+        // A task that has failed closes the queue before it drops its tickets.
+        while let Some(done) = self.backlog.next_retired() {
+            if !self.context.queue.is_closed() {
+                notify(done);
+            }
+        }
+        while let Some(done) = self.backlog.next_passed_barrier() {
+            if !self.context.queue.is_closed() {
+                self.jobs.await_sync_pass(done);
             }
         }
         let is_quiet = self.backlog.is_empty() && self.rounds.is_empty();

@@ -39,7 +39,7 @@ pub(super) struct WalContext {
     pub(super) journal_sync: SharedSync,
     pub(super) counters: WalCounters,
     pub(super) scheduler: IoScheduler,
-    pub(super) sync_urgency: Mutex<Urgency>,
+    pub(super) urgency: Mutex<Urgency>,
     full: AtomicBool,
     written_since_check: AtomicU64,
 }
@@ -63,7 +63,7 @@ impl WalContext {
             journal_sync: SharedSync::default(),
             counters: WalCounters::default(),
             scheduler: IoScheduler::default(),
-            sync_urgency: Mutex::new(Urgency::InTime),
+            urgency: Mutex::new(Urgency::InTime),
             full: AtomicBool::new(false),
             written_since_check: AtomicU64::new(0),
             disk,

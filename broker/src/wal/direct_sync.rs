@@ -20,6 +20,7 @@ use super::file_appends::FileAppends;
 use super::messages::IoTask;
 use super::scheduler::IoClass;
 use super::stats::add;
+use super::writeback::UnsyncedFiles;
 use super::{IoContext, WalError, writeback};
 
 /// A group is divided among so many threads at most.
@@ -35,13 +36,16 @@ const SHARE_BYTES: u64 = 256 << 10;
 #[expect(clippy::large_enum_variant, reason = "retirements are rare")]
 pub(super) enum SyncedFile {
     Appended(FileAppends),
-    Retired { file: Arc<WalFile>, _ticket: Ticket },
+    Retired {
+        file: Arc<WalFile>,
+        _tickets: [Ticket; 2],
+    },
 }
 
 impl SyncedFile {
     pub(super) fn take_retirement(backlog: &mut Backlog, file: Arc<WalFile>) -> Self {
         Self::Retired {
-            _ticket: backlog.take_retirement(&file),
+            _tickets: backlog.take_retirement(&file),
             file,
         }
     }
@@ -108,10 +112,10 @@ impl GroupTask {
             write(context, file, WriteMode::InPieces)?;
         }
         let accepted = || self.files.iter().filter(|it| !it.is_refused());
-        let mut unsynced: Vec<_> = accepted().map(|it| it.file().clone()).collect();
+        let mut unsynced = UnsyncedFiles::new(accepted().map(|it| it.file().clone()).collect());
         while !unsynced.is_empty() {
             let turn = context.scheduler.turn(IoClass::CatchUp);
-            writeback::sync_step(context, &mut unsynced, &turn)?;
+            unsynced.step(context, &turn)?;
         }
         for synced in accepted() {
             if let SyncedFile::Appended(appends) = synced {
@@ -231,7 +235,7 @@ impl DirectSyncs {
         if self.line.is_empty() || self.groups.len() >= MAX_GROUPS {
             return false;
         }
-        if self.is_for_catch_up || !pacing.is_bandwidth_short || backlog.has_barriers() {
+        if self.is_for_catch_up || !pacing.is_bandwidth_short || backlog.has_waiting_callers() {
             return true;
         }
         let bytes = self.bytes_in_line(backlog, pacing.group_bytes);

@@ -138,6 +138,11 @@ impl Stepper {
         Ok(true)
     }
 
+    #[cfg(test)]
+    pub(super) fn pacing(&mut self) -> &mut super::disk_load::Pacing {
+        &mut self.committer.pacing
+    }
+
     /// Draws all that a real node decides by its measurements and its cores. No guarantee may depend
     /// on it.
     pub(super) fn draw_pacing(&mut self, random: &Rng) {

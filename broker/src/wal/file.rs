@@ -114,6 +114,8 @@ pub(super) struct CommitState {
     /// Whether the file waits for the next background sync. A direct sync leaves it set: an earlier
     /// append may have gone to another file of this name, which that sync does not cover.
     pub(super) dirty: bool,
+    /// The number of the last sync pass that had the file.
+    pub(super) last_pass: u64,
     /// The number of the last round with appends to the file.
     pub(super) last_round: u64,
     /// How many more small direct syncs the file gets while bandwidth is short.

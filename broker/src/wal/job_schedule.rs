@@ -10,6 +10,7 @@ use super::file_appends::FileAppends;
 use super::journal::ring::JournalRing;
 use super::messages::{BackgroundJob, Completion, JobResult, SyncPass, Urgency, notify};
 use super::stats::add;
+use super::writeback::UnsyncedFiles;
 
 /// A sync pass begins when so many eighths of the journal are unspent.
 const DUE_EIGHTHS: u64 = 3;
@@ -26,8 +27,9 @@ const MAX_WRITEBACK_DIVISOR: usize = 8;
 pub(super) struct JobSchedule {
     /// Files with appends since the last sync pass began.
     dirty: Vec<Arc<WalFile>>,
-    /// Number of files in the running sync pass, if there is one.
+    /// Number of files in the running sync pass, if there is one, without those in `dirty`.
     syncing_files: Option<usize>,
+    begun_passes: u64,
     sync_waiters: Vec<Completion>,
     /// What the background thread was told last.
     urgency: Urgency,
@@ -43,6 +45,7 @@ impl JobSchedule {
         Self {
             dirty: Vec::new(),
             syncing_files: None,
+            begun_passes: 0,
             sync_waiters: Vec::new(),
             urgency: Urgency::InTime,
             creating_reserve_file: false,
@@ -82,8 +85,12 @@ impl JobSchedule {
             writeback_bytes / divisor.next_power_of_two().min(MAX_WRITEBACK_DIVISOR) as u64;
         for appends in round.iter().filter(|appends| !appends.is_refused()) {
             let file = &appends.file;
-            if !std::mem::replace(&mut file.commit.lock().dirty, true) {
+            let mut commit = file.commit.lock();
+            if !std::mem::replace(&mut commit.dirty, true) {
                 self.dirty.push(file.clone());
+                if let Some(count) = &mut self.syncing_files {
+                    *count -= usize::from(commit.last_pass == self.begun_passes);
+                }
             }
             if appends.pass_step(writeback_bytes) && file.writeback.try_mark_queued() {
                 self.due.push_back(BackgroundJob::WriteBack(file.clone()));
@@ -124,15 +131,16 @@ impl JobSchedule {
         } else {
             pacing.is_flooded
         };
-        let urgency = if needs_sync_pass || is_flooded {
+        let lacks_descriptors = 4 * self.unsynced_files() >= 3 * context.options.open_files;
+        let urgency = if needs_sync_pass || is_flooded || lacks_descriptors {
             Urgency::Immediate
-        } else if live_eighths >= LATE_EIGHTHS {
+        } else if live_eighths >= LATE_EIGHTHS || ring.is_next_file_late() {
             Urgency::Late
         } else {
             Urgency::InTime
         };
         if std::mem::replace(&mut self.urgency, urgency) != urgency {
-            *context.sync_urgency.lock() = urgency;
+            *context.urgency.lock() = urgency;
         }
         let many_open = self.dirty.len() >= (context.options.open_files / 2).max(1);
         // Filling another journal file with zeros costs more than syncing a few files.
@@ -146,11 +154,13 @@ impl JobSchedule {
         if is_due && self.syncing_files.is_none() {
             let files = std::mem::take(&mut self.dirty);
             self.syncing_files = Some(files.len());
+            self.begun_passes += 1;
             for file in &files {
-                file.commit.lock().dirty = false;
+                let mut commit = file.commit.lock();
+                (commit.dirty, commit.last_pass) = (false, self.begun_passes);
             }
             self.due.push_back(BackgroundJob::Sync(SyncPass {
-                files,
+                unsynced: UnsyncedFiles::new(files),
                 was_urgent: false,
                 upto: ring.end(),
                 waiters: std::mem::take(&mut self.sync_waiters),

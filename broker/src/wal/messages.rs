@@ -10,6 +10,7 @@ use super::file::WalFile;
 use super::journal::Position;
 use super::journal::ring::JournalFile;
 use super::round::CommitRound;
+use super::writeback::UnsyncedFiles;
 use super::{Append, WalError};
 
 /// Notifies a caller that its operation is complete. Dropped without a message if the WAL ends
@@ -68,7 +69,7 @@ pub(super) enum JobResult {
     ReserveFileCreated,
 }
 
-/// How soon the running sync pass must end.
+/// How soon the running sync pass must end, and a new journal file be ready.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Urgency {
     /// It takes turns with other background I/O.
@@ -83,8 +84,7 @@ pub(super) enum Urgency {
 /// they need no replay.
 #[derive(Default)]
 pub(super) struct SyncPass {
-    /// Those that are not synced yet.
-    pub(super) files: Vec<Arc<WalFile>>,
+    pub(super) unsynced: UnsyncedFiles,
     /// Whether it has done a step without waiting for its turn.
     pub(super) was_urgent: bool,
     pub(super) upto: Position,

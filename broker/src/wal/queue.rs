@@ -245,7 +245,7 @@ pub(super) struct AdmissionControl {
     limit: u32,
     /// Half as many permits, which mirrors need besides (mirroring rule 11).
     mirror_permits: Arc<Semaphore>,
-    /// An eighth as many, which replicas that catch up need besides. A barrier waits for their appends.
+    /// An eighth as many, which replicas that catch up need besides. A checkpoint waits for their appends.
     catch_up_permits: Arc<Semaphore>,
 }
 

@@ -14,8 +14,7 @@ use std::sync::{Arc, Weak};
 use chronik_base::io::disk::{BLOCK_BYTES, Disk, OpenMode, remove_if_there};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
-use super::journal::ring::create_zeroed;
-use super::scheduler::IoScheduler;
+use super::journal::ring::{ZeroWriter, create_zeroed};
 
 /// Name of the file in the journal's directory.
 const FILE_NAME: &str = "ballast";
@@ -87,14 +86,8 @@ impl ReserveFile {
     }
 
     /// Creates the file, unless the disk would have less than `min_free_bytes` free afterwards.
-    pub(super) fn create(&self, scheduler: &IoScheduler, min_free_bytes: u64) -> io::Result<()> {
-        let created = create_zeroed(
-            &*self.disk,
-            scheduler,
-            &self.path,
-            self.bytes,
-            min_free_bytes,
-        )?;
+    pub(super) fn create(&self, write: ZeroWriter<'_>, min_free_bytes: u64) -> io::Result<()> {
+        let created = create_zeroed(&*self.disk, write, &self.path, self.bytes, min_free_bytes)?;
         self.is_ready.store(created, Ordering::Release);
         Ok(())
     }

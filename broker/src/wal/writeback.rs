@@ -23,7 +23,7 @@ static NOT_EVICTED: RateLimitedLog = RateLimitedLog::new("failed evictions from 
 pub(super) fn write_back(context: &WalContext, file: &Arc<WalFile>) -> Result<bool, WalError> {
     let dirty = file.writeback.dirty();
     let turn = context.scheduler.turn(IoClass::Writeback);
-    let is_done = write_dirty_pages(std::slice::from_ref(file), &turn)?;
+    let is_done = write_dirty_pages(std::slice::from_ref(file), &turn, 0)?;
     drop(turn);
     if is_done {
         file.writeback.mark_done();
@@ -38,42 +38,71 @@ pub(super) fn write_back(context: &WalContext, file: &Arc<WalFile>) -> Result<bo
     Ok(is_done)
 }
 
-/// Does one step towards making the files and their names durable, and removes those that are.
+/// Files that are made durable with their names, step by step.
 ///
 /// A few files are synced together, when the disk has all their pages. So the file system commits its
 /// own journal once for all of them.
-pub(super) fn sync_step(
-    context: &WalContext,
-    files: &mut Vec<Arc<WalFile>>,
-    turn: &Turn<'_>,
-) -> Result<(), WalError> {
-    let count = turn.step().map_or(MAX_FILES_SYNCED_SINGLY, |it| it.files);
-    let first = files.len().saturating_sub(count);
-    let group = &files[first..];
-    let mut before = Vec::with_capacity(group.len());
-    for file in group {
-        let names = file.name_state();
-        let writes = file.write_deferred().context("write", file.path())?;
-        before.push((file, writes, names));
-    }
-    if !write_dirty_pages(group, turn)? {
-        return Ok(());
-    }
-    let mut unsynced_names = Vec::new();
-    for (file, writes, names) in before {
-        file.sync_writes(writes).context("sync", file.path())?;
-        if !names.durable {
-            unsynced_names.push((file, names));
-        }
-    }
-    sync_names(context, unsynced_names)?;
-    files.truncate(first);
-    Ok(())
+#[derive(Default)]
+pub(super) struct UnsyncedFiles {
+    pub(super) files: Vec<Arc<WalFile>>,
+    /// If the last step has begun a group: the index of its first file, and the dirty bytes it has left.
+    group: Option<(usize, u64)>,
 }
 
-/// Writes as many dirty pages as the turn allows, and waits for them. Returns whether that were all.
-fn write_dirty_pages(files: &[Arc<WalFile>], turn: &Turn<'_>) -> Result<bool, WalError> {
-    let (mut left, mut started, mut is_done) = (turn.max_bytes(), Vec::new(), true);
+impl UnsyncedFiles {
+    pub(super) fn new(files: Vec<Arc<WalFile>>) -> Self {
+        Self { files, group: None }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.files.is_empty()
+    }
+
+    /// Does what the turn allows, and removes the files that are durable then.
+    pub(super) fn step(&mut self, context: &WalContext, turn: &Turn<'_>) -> Result<(), WalError> {
+        let count = turn.step().map_or(MAX_FILES_SYNCED_SINGLY, |it| it.files);
+        let new_group = (self.files.len().saturating_sub(count), u64::MAX);
+        let (first, left_bytes) = self.group.take().unwrap_or(new_group);
+        let group = &self.files[first..];
+        let mut before = Vec::with_capacity(group.len());
+        for file in group {
+            let names = file.name_state();
+            let writes = file.write_deferred().context("write", file.path())?;
+            before.push((file, writes, names));
+        }
+        // What was appended meanwhile comes on top, so that a busy group ends too.
+        let grown_bytes = dirty_bytes(group).saturating_sub(left_bytes);
+        if !write_dirty_pages(group, turn, grown_bytes)? {
+            self.group = Some((first, dirty_bytes(group)));
+            return Ok(());
+        }
+        let mut unsynced_names = Vec::new();
+        for (file, writes, names) in before {
+            file.sync_writes(writes).context("sync", file.path())?;
+            if !names.durable {
+                unsynced_names.push((file, names));
+            }
+        }
+        sync_names(context, unsynced_names)?;
+        self.files.truncate(first);
+        Ok(())
+    }
+}
+
+fn dirty_bytes(files: &[Arc<WalFile>]) -> u64 {
+    let ranges = files.iter().map(|file| file.writeback.dirty());
+    ranges.map(|range| range.end - range.start).sum()
+}
+
+/// Writes as many dirty pages as the turn allows, and `extra_bytes`, and waits for them. Returns
+/// whether none are left.
+fn write_dirty_pages(
+    files: &[Arc<WalFile>],
+    turn: &Turn<'_>,
+    extra_bytes: u64,
+) -> Result<bool, WalError> {
+    let max_bytes = turn.max_bytes().saturating_add(extra_bytes);
+    let (mut left, mut started, mut is_done) = (max_bytes, Vec::new(), true);
     for file in files {
         let (range, has_more) = file.writeback.take_dirty(left);
         is_done &= !has_more;
@@ -86,7 +115,7 @@ fn write_dirty_pages(files: &[Arc<WalFile>], turn: &Turn<'_>) -> Result<bool, Wa
     for file in started {
         file.write_pages(PageWrite::Wait)?;
     }
-    turn.note_transfer(turn.max_bytes() - left);
+    turn.note_transfer(max_bytes - left);
     Ok(is_done)
 }
 

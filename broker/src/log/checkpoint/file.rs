@@ -105,8 +105,9 @@ fn append_section(disk: &dyn Disk, path: &Path, section: &[u8], at: u64) -> Resu
         let written = file.write_all_at(&[IoSlice::new(section)], at);
         match written.and_then(|()| file.sync_data()) {
             Err(error) if is_full_error(&error) => {
-                file.set_len(at)?;
-                file.sync_all().map(|()| false)
+                // Not retriable, because the next write could remove the only intact file.
+                let removed = file.set_len(at).and_then(|()| file.sync_all());
+                removed.map(|()| false).map_err(io::Error::other)
             }
             other => other.map(|()| true),
         }

@@ -14,7 +14,7 @@
 //! earlier one, the later one is never replayed, and the next process begins a new generation.
 
 use std::collections::VecDeque;
-use std::io;
+use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -24,7 +24,6 @@ use chronik_base::io::disk::{
 };
 
 use super::{ALIGNMENT, HEADER_BYTES, MAX_PATH_BYTES, Position, RoundHeader};
-use crate::wal::scheduler::{IoClass, IoScheduler};
 
 /// Size of the first journal file of a new node. It is small so that the first acknowledgement does
 /// not wait until a large file is filled with zeros.
@@ -72,15 +71,18 @@ pub(crate) fn file_number(name: &str) -> Option<u64> {
     name.strip_suffix(".journal")?.parse().ok()
 }
 
+/// Writes a buffer of zeros to a position of a new file.
+pub(crate) type ZeroWriter<'a> = &'a dyn Fn(&dyn DiskFile, &[u8], u64) -> io::Result<()>;
+
 /// Creates a journal file. `None` if there is no space for it.
 pub(crate) fn prepare(
     disk: &dyn Disk,
-    scheduler: &IoScheduler,
+    write: ZeroWriter<'_>,
     path: &Path,
     bytes: u64,
     min_free_bytes: u64,
 ) -> io::Result<Option<JournalFile>> {
-    if !create_zeroed(disk, scheduler, path, bytes, min_free_bytes)? {
+    if !create_zeroed(disk, write, path, bytes, min_free_bytes)? {
         return Ok(None);
     }
     let handle = disk
@@ -99,7 +101,7 @@ pub(crate) fn prepare(
 /// error here, because nothing relies on the file yet.
 pub(crate) fn create_zeroed(
     disk: &dyn Disk,
-    scheduler: &IoScheduler,
+    write: ZeroWriter<'_>,
     path: &Path,
     bytes: u64,
     min_free_bytes: u64,
@@ -114,7 +116,7 @@ pub(crate) fn create_zeroed(
     let fill = |file: &dyn DiskFile| {
         (0..bytes).step_by(ZEROS_BYTES as usize).try_for_each(|at| {
             let zeros = &zeros[..(bytes - at).min(ZEROS_BYTES) as usize];
-            scheduler.write(IoClass::Writeback, file, zeros, at)
+            write(file, zeros, at)
         })
     };
     match create_filled(disk, path, dir, fill) {
@@ -191,14 +193,10 @@ impl JournalRing {
         } else {
             let path = dir.join(file_name(existing.next_file));
             existing.next_file += 1;
-            prepare(
-                disk,
-                &IoScheduler::default(),
-                &path,
-                file_bytes.min(FIRST_FILE_BYTES),
-                0,
-            )?
-            .ok_or(io::ErrorKind::StorageFull)?
+            let write: ZeroWriter<'_> =
+                &|file, zeros, at| file.write_all_at(&[IoSlice::new(zeros)], at);
+            prepare(disk, write, &path, file_bytes.min(FIRST_FILE_BYTES), 0)?
+                .ok_or(io::ErrorKind::StorageFull)?
         };
         let overwrites_rounds = current.generation != 0;
         current.generation = existing.next_generation;
@@ -350,6 +348,11 @@ impl JournalRing {
         8 * live / (self.file_bytes * self.max_files as u64)
     }
 
+    /// Whether the current file is almost used up, and the next one is still being created.
+    pub(crate) fn is_next_file_late(&self) -> bool {
+        self.preparing && self.remaining() < self.current.capacity / 4
+    }
+
     /// Whether enough was written to make further files worthwhile.
     pub(crate) fn is_in_use(&self) -> bool {
         self.position >= self.current.capacity / 4
@@ -404,7 +407,7 @@ mod tests {
     use chronik_base::io::disk::sim::{Operation, SimDisk};
 
     use super::*;
-    use crate::wal::scheduler::Step;
+    use crate::wal::scheduler::{IoClass, IoScheduler, Step};
 
     #[test]
     fn a_sync_pass_may_end_after_a_spent_journal_has_switched_files() {
@@ -439,7 +442,9 @@ mod tests {
         scheduler.set_fixed_step(Some(Step { bytes, files }));
         let path = dir.join(file_name(1));
         let recorded = disk.record(|| {
-            let prepared = prepare(&disk, &scheduler, &path, 6 * bytes, 0);
+            let write: ZeroWriter<'_> =
+                &|file, zeros, at| scheduler.write(IoClass::Writeback, file, zeros, at);
+            let prepared = prepare(&disk, write, &path, 6 * bytes, 0);
             assert!(prepared.expect("nothing fails").is_some());
         });
         let bytes_of = |operation| {

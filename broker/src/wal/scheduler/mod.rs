@@ -2,7 +2,7 @@
 //!
 //! A commit waits for all that is in the disk's queue. So while there are commits, background I/O is
 //! *paced*: it is cut into *steps* of a few milliseconds, and only the holder of the *turn* does one.
-//! Commits never wait for a turn. Without commits, background I/O runs at full speed.
+//! Commits take no turns. Without commits, background I/O runs at full speed.
 //!
 //! No guarantee depends on the scheduler, only latency.
 

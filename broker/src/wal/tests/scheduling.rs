@@ -201,3 +201,63 @@ fn only_appends_that_somebody_waits_for_make_the_threads_pace() {
         assert_eq!(wal.stats().paced_steps > 0, should_pace);
     }
 }
+
+#[test]
+fn a_retirement_does_not_wait_for_the_catch_up_of_another_file() {
+    let mut f = paced(2 << 20, 8);
+    f.append(0, b"retired", 1);
+    f.stepper.sync_all().expect("synced");
+    let listener = Weak::<RecordingListener>::new();
+    let behind = f.wal.file("/data/wal/behind/0/0.log".into(), listener);
+    append_admitted(&f.wal, &behind, (0, &[9; 10_000], 1), catch_up());
+    f.stepper.begin().expect("begun");
+    let (done, retired) = std::sync::mpsc::sync_channel(1);
+    (f.wal.context.queue).push(Request::Retire(f.file.clone(), done));
+    f.stepper.begin().expect("begun");
+    assert!(
+        f.stepper
+            .run_task(1)
+            .expect("the round with the retirement")
+    );
+    f.stepper.begin().expect("begun");
+    assert_eq!(retired.try_recv(), Ok(()));
+    assert_eq!(f.wal.stats().directly_synced_bytes, 0);
+}
+
+#[test]
+fn a_sync_pass_ends_although_its_file_grows_faster_than_the_steps() {
+    let mut f = paced(2 << 20, 8);
+    let mut end = 0;
+    let mut grow = |f: &mut Fixture, bytes| {
+        f.append(end, &vec![7; bytes], end);
+        end += bytes as u64;
+        while f.stepper.commit().expect("committed") {}
+    };
+    grow(&mut f, 5 * STEP.bytes as usize);
+    begin_sync_pass(&mut f);
+    for _ in 0..5 {
+        assert!(next_step(&mut f).is_some());
+        grow(&mut f, 2 * STEP.bytes as usize);
+    }
+    assert_eq!(
+        (f.wal.stats().sync_passes, f.wal.stats().urgent_sync_passes),
+        (1, 0)
+    );
+}
+
+#[test]
+fn files_that_are_written_during_their_sync_pass_count_once_as_open() {
+    let mut f = paced(2 << 20, 8);
+    let files = fill_files(&mut f, &[10; 600]);
+    for token in 1..3 {
+        assert!(next_step(&mut f).is_some());
+        for file in &files {
+            append(&f.wal, file, 10 * token, &[7; 10], token + 1);
+        }
+        while f.stepper.commit().expect("committed") {}
+    }
+    assert_eq!(
+        (f.wal.stats().appends, f.wal.stats().urgent_sync_passes),
+        (1800, 0)
+    );
+}

@@ -333,6 +333,10 @@ impl DiskFile for WatchedFile {
         let is_large = self.unsynced_bytes.load(Ordering::Relaxed) > LARGE_SYNC_BYTES;
         let kind = if is_large { LARGE_SYNC } else { "write" };
         let running = self.monitor.begin(kind, self.path.clone());
+        if step != PageWrite::Wait {
+            // Only the last step counts, or a large file would look like one very slow sync.
+            self.unsynced_micros.store(0, Ordering::Relaxed);
+        }
         self.file.write_pages(step)?;
         self.add_to_next_sync(&running);
         Ok(())
