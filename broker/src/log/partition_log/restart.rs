@@ -80,7 +80,7 @@ impl Log {
             )
         };
         self.remove_indexes_of(&segments)?;
-        // Each write has all logs, so a restore of many would take quadratic time.
+        // Before format 6 each write has all logs, so a restore of many would take quadratic time.
         let checkpoints = &self.context.checkpoints;
         let disk = &*self.context.disk;
         let keeps_checkpoint =

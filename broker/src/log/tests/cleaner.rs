@@ -153,9 +153,9 @@ fn each_mebibyte_is_written_back_and_an_unchanged_segment_is_not_written() {
     let log = large_log(&node);
     let keys = |log: &Log| -> Vec<_> { read_all(log).into_iter().map(|it| it.key).collect() };
     let mut expected = keys(&log);
-    node.disk.fail(Operation::Sync, ".cleaned", 4, EIO);
-    let error = compact(&log, None).expect_err("3.75 MiB are synced in four steps");
-    assert!(error.to_string().contains("syncing"), "{error}");
+    node.disk.fail(Operation::WritePages, ".cleaned", 4, EIO);
+    let error = compact(&log, None).expect_err("3.75 MiB are written back in four steps");
+    assert!(error.to_string().contains("writing"), "{error}");
     compact(&log, None).expect("compacted");
     expected.remove(29);
     assert_eq!(keys(&log), expected);

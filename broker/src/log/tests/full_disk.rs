@@ -102,7 +102,7 @@ fn a_compaction_that_does_not_fit_holds_up_no_other() {
     node.manager.checkpoint(false).expect("checkpointed");
     let before = logs[0].size_bytes();
     assert_eq!(logs[1].size_bytes(), before);
-    node.disk.fail(Operation::Write, ".cleaned", 1, ENOSPC);
+    node.disk.fail(Operation::Sync, ".cleaned", 1, ENOSPC);
     node.manager.compact_due().expect("one is postponed");
     assert_eq!(logs[0].size_bytes(), before);
     assert!(logs[1].size_bytes() < before);

@@ -131,22 +131,23 @@ fn while_bandwidth_is_short_a_group_waits_for_the_producers_of_the_last_one() {
 }
 
 #[test]
-fn a_retirement_is_never_reported_after_a_sync_before_it_has_failed() {
+fn a_retirement_is_never_reported_after_its_sync_has_failed() {
     let (context, mut committer) =
         driver::open(Arc::new(SimDisk::new()), Path::new(DIR), options(), 0).expect("opened");
     let wal = GroupCommitWal::new(context.clone(), Worker::Stepped);
     let file = wal.file(FILE.into(), Weak::<RecordingListener>::new());
-    append(&wal, &file, 0, &vec![7; BULK], 0);
-    let (done, answer) = mpsc::sync_channel(1);
+    append(&wal, &file, 0, b"only in the journal", 0);
     let mut taken = Vec::new();
     context.queue.take_all(&mut taken);
-    let other = wal.file(
-        "/data/wal/other/0/0.log".into(),
-        Weak::<RecordingListener>::new(),
-    );
-    taken.push(messages::Operation::Retire(other, done));
     committer.enqueue(&mut taken);
     committer.step().expect("begun");
+    let mut round = committer.tasks.pop_front().expect("a round");
+    round.run(&context).expect("committed");
+    committer.finish(round);
+    let (done, answer) = mpsc::sync_channel(1);
+    committer.enqueue(&mut vec![messages::Operation::Retire(file, done)]);
+    committer.step().expect("begun");
+    assert_eq!(committer.tasks.len(), 1);
     // What the thread of a failed task does, while a step is running.
     context.queue.close();
     committer.tasks.clear();

@@ -156,6 +156,7 @@ async fn many_readers_that_stop_within_a_block_delay_each_other_only_at_first() 
     assert_stayed_within(&fixture, &reader, &options);
 
     // Readers that come back get their blocks held again.
+    sleep(Duration::from_mins(2)).await;
     let before = reader.stats().downloaded_bytes;
     let readers = (0..30).map(async |number| {
         for offset in blocks(10 * number..10 * number + 10) {
