@@ -6,6 +6,8 @@
 //! share the round. During the round it is outside of its runtime. So if the disk stalls, the commit
 //! thread can run that runtime instead. On a slow disk the event loop only begins the round, and
 //! another thread writes it.
+//!
+//! A few appends that other threads queue during the round get the same event loop's next one.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -33,28 +35,30 @@ thread_local! {
 /// Runs a single-threaded runtime until `stop`, and commits the appends of its tasks.
 pub(super) fn run_event_loop(runtime: &Arc<Runtime>, stop: &CancellationToken) {
     let mut stopped = std::pin::pin!(stop.cancelled());
-    let mut is_stopped = false;
+    let (mut is_stopped, mut adopted) = (false, None);
     while !is_stopped {
         runtime.block_on(poll_fn(|cx| {
             is_stopped = stopped.as_mut().poll(cx).is_ready();
-            if is_stopped {
-                Poll::Ready(())
-            } else {
-                poll_pending(cx)
-            }
+            let is_due = poll_pending(cx, adopted.take());
+            if is_stopped { Poll::Ready(()) } else { is_due }
         }));
-        if let Some(wal) = PENDING.take().wal.as_ref().and_then(Weak::upgrade) {
-            wal.commit_inline(runtime);
-        }
+        adopted = PENDING.take().wal.filter(|wal| {
+            (wal.upgrade()).is_some_and(|wal| wal.commit_inline(runtime, !is_stopped))
+        });
     }
 }
 
-fn poll_pending(cx: &Context<'_>) -> Poll<()> {
+/// `adopted` is a WAL with appends of other threads, which this one commits after its ready tasks.
+fn poll_pending(cx: &Context<'_>, adopted: Option<Weak<GroupCommitWal>>) -> Poll<()> {
     PENDING.with_borrow_mut(|pending| {
         if pending.wal.is_some() {
             return Poll::Ready(());
         }
         pending.waker = Some(cx.waker().clone());
+        if adopted.is_some() {
+            pending.wal = adopted;
+            cx.waker().wake_by_ref();
+        }
         Poll::Pending
     })
 }

@@ -444,11 +444,10 @@ impl GroupCommitWal {
         }
     }
 
-    /// Commits a round on this thread, which has left `runtime` for that.
-    fn commit_inline(&self, runtime: &Arc<Runtime>) {
-        if let Worker::Threads(threads) = &self.worker {
-            threads.commit_inline(runtime);
-        }
+    /// Commits a round on this thread, which has left `runtime` for that. See
+    /// [`WalThreads::commit_inline`].
+    fn commit_inline(&self, runtime: &Arc<Runtime>, may_adopt: bool) -> bool {
+        matches!(&self.worker, Worker::Threads(threads) if threads.commit_inline(runtime, may_adopt))
     }
 
     /// Accepts appends to a file again after a refusal. The next append must start at the current

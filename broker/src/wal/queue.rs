@@ -17,6 +17,9 @@ use super::messages::Operation;
 /// An inline commit that lasts this long counts as stalled. It is noticed within twice this time.
 const STALL_TIME: Duration = Duration::from_millis(10);
 
+/// After its round, an event loop also commits up to so many bytes that others have queued meanwhile.
+const MAX_ADOPTED_BYTES: usize = 64 << 10;
+
 #[derive(Default, Clone, Copy, PartialEq, Eq)]
 enum CommitterState {
     /// It will look at the queue without another wake-up.
@@ -31,6 +34,8 @@ enum CommitterState {
 #[derive(Default)]
 struct QueueState {
     operations: Vec<Operation>,
+    /// The size of their appends.
+    bytes: usize,
     committer: CommitterState,
     closed: bool,
     inline_commit: Option<InlineCommit>,
@@ -102,6 +107,9 @@ impl OperationQueue {
             drop(operation);
             return false;
         }
+        if let Operation::Append(_, append) = &operation {
+            state.bytes += append.data.len();
+        }
         state.operations.push(operation);
         may_claim && state.claim_idle_committer()
     }
@@ -142,22 +150,28 @@ impl OperationQueue {
         }
     }
 
-    /// Leaves the remaining work to the commit thread.
-    pub(super) fn end_inline_commit(&self, has_backlog: bool) {
+    /// Leaves the remaining work to the commit thread. With `may_adopt`, a few new appends are left to
+    /// the caller instead. If it returns true, the caller must call `begin_inline_commit` soon.
+    pub(super) fn end_inline_commit(&self, has_backlog: bool, may_adopt: bool) -> bool {
         let mut state = self.state.lock();
         let commit = state.inline_commit.take();
         // After a stall the commit thread is not waiting here. It looks at the queue when it is back.
         let has_stalled = commit.as_ref().is_some_and(|commit| commit.ended.is_some());
+        let adopts = may_adopt
+            && state.committer == CommitterState::Busy
+            && !state.closed
+            && (1..=MAX_ADOPTED_BYTES).contains(&state.bytes);
         if has_backlog {
             state.committer = CommitterState::Backlog;
-        } else if !has_stalled && !state.has_work() {
+        } else if !has_stalled && (adopts || !state.has_work()) {
             state.committer = CommitterState::Idle;
         }
-        let wake = state.committer != CommitterState::Idle;
+        let is_idle = state.committer == CommitterState::Idle;
         drop(state);
-        if wake {
+        if !is_idle {
             self.wake.notify_one();
         }
+        is_idle && adopts
     }
 
     /// Blocks the commit thread until it has work, `deadline` has come or the queue is closed.
@@ -220,6 +234,7 @@ impl OperationQueue {
         debug_assert!(into.is_empty(), "the operations taken before were handled");
         let mut state = self.state.lock();
         std::mem::swap(&mut state.operations, into);
+        state.bytes = 0;
         !state.closed
     }
 

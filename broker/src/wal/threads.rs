@@ -171,15 +171,19 @@ impl WalThreads {
         are_steps_short.then_some(bytes)
     }
 
-    /// Does one step on this thread, unless another thread is doing one.
-    pub(super) fn commit_inline(&self, runtime: &Arc<Runtime>) {
+    /// Does one step on this thread, unless another thread is doing one. With `may_adopt`, returns
+    /// whether the caller must do that again soon, for appends that others have queued meanwhile.
+    pub(super) fn commit_inline(&self, runtime: &Arc<Runtime>, may_adopt: bool) -> bool {
         let context = &self.shared.worker.context;
-        if context.queue.begin_inline_commit(runtime) {
-            if self.shared.is_disk_fast() {
-                add(&context.counters.inline_rounds, 1);
-            }
-            context.queue.end_inline_commit(self.shared.step_once());
+        if !context.queue.begin_inline_commit(runtime) {
+            return false;
         }
+        if self.shared.is_disk_fast() {
+            add(&context.counters.inline_rounds, 1);
+        }
+        let has_backlog = self.shared.step_once(Some(runtime));
+        let may_adopt = may_adopt && self.max_inline_bytes().is_some();
+        context.queue.end_inline_commit(has_backlog, may_adopt)
     }
 
     /// Waits for the threads to end. Not on one of them, where a listener may drop the WAL: the
@@ -209,7 +213,7 @@ impl SharedState {
                 // The sender is dropped without a message.
                 let _ = stalled.runtime.block_on(stalled.ended);
             }
-            let Some(outcome) = self.step() else {
+            let Some(outcome) = self.step(None) else {
                 return;
             };
             deadline = if outcome.has_more {
@@ -233,18 +237,19 @@ impl SharedState {
             .queue
             .push_and_begin_turn(Operation::TaskFinished(task))
         {
-            context.queue.end_turn(self.step_once());
+            context.queue.end_turn(self.step_once(None));
         }
     }
 
     /// Does a step in place of the commit thread. Returns whether that thread must do the next.
-    fn step_once(&self) -> bool {
-        self.step()
+    fn step_once(&self, event_loop: Option<&Runtime>) -> bool {
+        self.step(event_loop)
             .is_none_or(|outcome| outcome.has_more || outcome.deadline.is_some())
     }
 
-    /// Does one step of the committer. Returns `None` if the WAL has ended.
-    fn step(&self) -> Option<StepOutcome> {
+    /// Does one step of the committer. Returns `None` if the WAL has ended. `event_loop` is the runtime
+    /// that this thread has left for that.
+    fn step(&self, event_loop: Option<&Runtime>) -> Option<StepOutcome> {
         let mut slot = self.commit_worker.lock();
         // If a listener panics, the worker is dropped, and its waiters with it.
         let mut worker = slot.take()?;
@@ -252,7 +257,7 @@ impl SharedState {
         if !queue.take_all(&mut worker.taken) {
             return None;
         }
-        let result = self.advance(&mut worker);
+        let result = self.advance(&mut worker, event_loop);
         let result = result.inspect_err(|error| self.worker.fail(error)).ok()?;
         for job in worker.committer.jobs.due.drain(..) {
             worker.jobs.send(job).ok()?;
@@ -269,7 +274,11 @@ impl SharedState {
         Some(outcome)
     }
 
-    fn advance(&self, worker: &mut CommitWorker) -> Result<StepResult, WalError> {
+    fn advance(
+        &self,
+        worker: &mut CommitWorker,
+        event_loop: Option<&Runtime>,
+    ) -> Result<StepResult, WalError> {
         let context = &self.worker.context;
         (worker.load).record_paced_turns(context.scheduler.paced_turns());
         let mut is_awaited = false;
@@ -315,7 +324,11 @@ impl SharedState {
                 IoTask::Round(round) if is_written_here && !round.is_shared => {
                     task.run(context)?;
                     self.measure(&mut worker.load, &task);
-                    worker.committer.finish(task);
+                    // Within its runtime a task is woken without a system call. Reports never block.
+                    match event_loop {
+                        Some(runtime) => runtime.block_on(async { worker.committer.finish(task) }),
+                        None => worker.committer.finish(task),
+                    }
                 }
                 IoTask::Round(_) => self.submit(&mut worker.round_threads, task)?,
                 IoTask::Group(_) => self.submit(&mut worker.sync_threads, task)?,

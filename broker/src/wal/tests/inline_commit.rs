@@ -1,6 +1,5 @@
 //! Tests of rounds that an event loop commits itself.
 
-use std::sync::mpsc;
 use std::time::Duration;
 
 use chronik_base::io::disk::sim::Operation;
@@ -18,19 +17,11 @@ const TIMEOUT: Duration = Duration::from_mins(1);
 #[derive(Default)]
 struct FlushWatch {
     flushed: watch::Sender<(u64, String)>,
-    /// If set, the next inline commit stalls until the sender is dropped.
-    stall: Mutex<Option<mpsc::Receiver<()>>>,
 }
 
 impl FlushListener for FlushWatch {
     fn flushed(&self, token: u64) {
-        let thread = thread_name();
-        let stall = self.stall.lock().take_if(|_| thread.starts_with("loop"));
-        self.flushed.send_replace((token, thread));
-        if let Some(stall) = stall {
-            let ended = stall.recv_timeout(TIMEOUT);
-            assert_eq!(ended, Err(mpsc::RecvTimeoutError::Disconnected));
-        }
+        self.flushed.send_replace((token, thread_name()));
     }
 
     fn refused(&self, token: u64, why: &Refusal) {
@@ -150,15 +141,27 @@ async fn rounds_of_a_slow_disk_and_large_appends_are_left_to_the_threads_of_the_
 
 #[tokio::test]
 async fn the_tasks_of_an_event_loop_continue_while_its_round_stalls() {
-    let wal = open(&SimDisk::new(), Duration::MAX);
+    let disk = SimDisk::new();
+    let wal = open(&disk, Duration::MAX);
     let loops = EventLoops::start("loop", 1).expect("started");
     let mut writer = Writer::new(&wal, 0);
     for _ in 0..3 {
-        let (end_stall, stall) = mpsc::channel();
-        *writer.watch.stall.lock() = Some(stall);
+        let disk = disk.clone();
         writer = run_on(&loops, async move {
-            writer.append_inline().await;
-            assert_eq!(thread_name(), "wal-commit");
+            // Until a round of the event loop has stalled, and not one of the commit thread.
+            let end_stall = loop {
+                writer.append_inline().await;
+                let blocked = disk.block(Operation::Sync, ".journal");
+                writer.append(10);
+                let blocked = chronik_base::io::blocking(move || {
+                    blocked.wait_until_reached();
+                    blocked
+                });
+                let blocked = blocked.await;
+                if thread_name() == "wal-commit" {
+                    break blocked;
+                }
+            };
             // Sockets work too.
             let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
             let connect = tokio::net::TcpStream::connect(listener.local_addr().unwrap());
@@ -172,6 +175,31 @@ async fn the_tasks_of_an_event_loop_continue_while_its_round_stalls() {
     }
     assert!(wal.stats().stalled_inline_rounds >= 3);
     wal.shutdown().expect("closed");
+}
+
+#[tokio::test]
+async fn an_event_loop_also_commits_a_few_bytes_that_were_queued_during_its_round() {
+    let disk = SimDisk::new();
+    let wal = open(&disk, Duration::MAX);
+    let loops = EventLoops::start("loop", 1).expect("started");
+    let (mut own, mut other) = (Writer::new(&wal, 0), Writer::new(&wal, 1));
+    let start = std::time::Instant::now();
+    // The commit thread takes over if it is awake anyway, or if the round counts as stalled.
+    loop {
+        let blocked = disk.block(Operation::Sync, ".journal");
+        own = run_on(&loops, async move {
+            own.append(10);
+            own
+        })
+        .await;
+        blocked.wait_until_reached();
+        other.append(10);
+        drop(blocked);
+        if other.flushed().await == "loop-0" {
+            break;
+        }
+        assert!(start.elapsed() < TIMEOUT, "the commit thread does all");
+    }
 }
 
 #[tokio::test]
