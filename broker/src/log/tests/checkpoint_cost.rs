@@ -232,10 +232,13 @@ fn compaction_beside(idle_logs: i32) -> Vec<RecordedOperation> {
 #[test]
 fn a_compaction_writes_in_steps_and_the_same_however_many_logs_are_idle() {
     let [few, many] = [100, 500].map(compaction_beside);
-    assert_eq!(
-        total(&few, Operation::Write, ""),
-        total(&many, Operation::Write, "")
+    let [written, with_many] =
+        [&few, &many].map(|it| total(it, Operation::Write, "log-checkpoint"));
+    assert!(
+        written.0 >= 20 && written == with_many,
+        "{written:?}, {with_many:?}"
     );
+    assert_eq!(total(&many, Operation::Write, ".tmp"), (0, 0));
     let (steps, bytes) = total(&few, Operation::WritePages, ".cleaned");
     assert!(steps > 20 && bytes <= steps * 512, "{steps}, {bytes}");
     assert_eq!(total(&few, Operation::Sync, ".cleaned").1, 0);
