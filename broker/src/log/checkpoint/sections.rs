@@ -62,7 +62,9 @@ impl FileEnd {
         let mut writer = Writer::new(SECTION_VERSION);
         writer.raw(self.checksum.to_le_bytes());
         writer.u32(removed.len() as u32);
-        removed.iter().for_each(|id| encode_id(&mut writer, id));
+        for id in removed {
+            encode_id(&mut writer, id);
+        }
         writer.bytes(&encode(changed));
         let body = writer.finish();
         let section = [&(body.len() as u32).to_le_bytes(), &body[..]].concat();
