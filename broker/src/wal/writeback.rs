@@ -70,10 +70,11 @@ impl UnsyncedFiles {
             let writes = file.write_deferred().context("write", file.path())?;
             before.push((file, writes, names));
         }
-        // What was appended meanwhile comes on top, so that a busy group ends too.
-        let grown_bytes = dirty_bytes(group).saturating_sub(left_bytes);
-        if !write_dirty_pages(group, turn, grown_bytes)? {
-            self.group = Some((first, dirty_bytes(group)));
+        // What was appended since the last step began comes on top, so that a busy group ends too.
+        let dirty = dirty_bytes(group);
+        if !write_dirty_pages(group, turn, dirty.saturating_sub(left_bytes))? {
+            let left_bytes = dirty.min(left_bytes).saturating_sub(turn.max_bytes());
+            self.group = Some((first, left_bytes));
             return Ok(());
         }
         let mut unsynced_names = Vec::new();

@@ -142,7 +142,10 @@ pub(super) fn load_checkpoint(
         status,
         were_ends_verified: seal.map(|it| !it.has_unverified_ends),
     };
-    checkpoint::settle_interrupted_append(disk, path)?;
+    // A seal says that no append was interrupted, and which of two different files is the right one.
+    if seal.is_none() {
+        checkpoint::settle_interrupted_append(disk, path)?;
+    }
     let (copy_path, mut outdated) = (checkpoint::copy_path(path), Vec::new());
     for path in [path, &copy_path] {
         let loaded = checkpoint::load(disk, path).map_err(LogError::io("reading", path))?;

@@ -857,6 +857,32 @@ fn an_older_copy_of_the_checkpoint_is_not_used_after_a_clean_shutdown() {
 }
 
 #[test]
+fn the_sealed_copy_replaces_an_older_checkpoint_that_has_appended_sections() {
+    let node = Node::start(SimDisk::new());
+    node.use_format(6);
+    let fill = || {
+        let log = node.log(small_segments());
+        for _ in 0..10 {
+            append_flushed(&node, &log, batch(&[&"x".repeat(300)]));
+        }
+        node.manager.checkpoint(false).expect("checkpointed");
+    };
+    fill();
+    fill();
+    let older = Damage::Restore(node.disk.copy());
+    fill();
+    node.manager.close().expect("closed");
+    node.wal.shutdown().expect("shut down");
+    let disk = node.disk.kill();
+    disk.damage(Path::new("data/log-checkpoint"), &older)
+        .expect("restored");
+    let node = Node::try_start(disk, true).expect("starts");
+    let log = node.log(small_segments());
+    let found = (log.offsets().log_end, log.end_state());
+    assert_eq!(found, (offset(30), EndState::Verified));
+}
+
+#[test]
 fn whole_segments_are_set_aside_without_free_space() {
     let value = "x".repeat(100_000);
     let disk = died_with_epochs(&[0; 3], &value, 150_000);

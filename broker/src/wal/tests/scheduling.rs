@@ -246,6 +246,26 @@ fn a_sync_pass_ends_although_its_file_grows_faster_than_the_steps() {
 }
 
 #[test]
+fn a_sync_pass_ends_although_its_file_gets_dirty_pages_during_each_step() {
+    let mut f = paced(2 << 20, 8);
+    let file = fill_files(&mut f, &[5 * STEP.bytes as usize]).remove(0);
+    begin_sync_pass(&mut f);
+    for _ in 0..5 {
+        let blocked = f.disk.block(Operation::WritePages, "/many/");
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                let blocked = blocked;
+                blocked.wait_until_reached();
+                file.writeback.add_dirty(0..STEP.bytes);
+            });
+            assert!(next_step(&mut f).is_some());
+        });
+    }
+    assert!(!file.has_unsynced_writes());
+    assert_eq!(f.wal.stats().urgent_sync_passes, 0);
+}
+
+#[test]
 fn files_that_are_written_during_their_sync_pass_count_once_as_open() {
     let mut f = paced(2 << 20, 8);
     let files = fill_files(&mut f, &[10; 600]);

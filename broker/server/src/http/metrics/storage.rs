@@ -199,7 +199,7 @@ impl Collector for WalCollector {
             ),
             (
                 "chronik_wal_urgent_background_syncs",
-                "Background passes that were not paced, because the journal was running out or the node was flooded",
+                "Background passes that were not paced, because the journal or open files ran low, or in a flood",
                 sum(&|it| it.urgent_sync_passes),
             ),
             (
