@@ -860,26 +860,28 @@ fn an_older_copy_of_the_checkpoint_is_not_used_after_a_clean_shutdown() {
 fn the_sealed_copy_replaces_an_older_checkpoint_that_has_appended_sections() {
     let node = Node::start(SimDisk::new());
     node.use_format(6);
-    let fill = || {
-        let log = node.log(small_segments());
-        for _ in 0..10 {
-            append_flushed(&node, &log, batch(&[&"x".repeat(300)]));
-        }
+    // With several logs, a section is small enough to be appended.
+    for index in 1..10 {
+        let log = (node.manager).open_or_create("topic", id(1, index), Arc::default());
+        append_flushed(&node, &log.expect("made"), batch(&["a"]));
+    }
+    let log = node.log(LogConfig::default());
+    for _ in 0..2 {
+        append_flushed(&node, &log, batch(&["a"]));
         node.manager.checkpoint(false).expect("checkpointed");
-    };
-    fill();
-    fill();
+    }
     let older = Damage::Restore(node.disk.copy());
-    fill();
+    // Only the checkpoint has a log start within a segment.
+    log.advance_high_watermark(offset(2));
+    log.delete_records(offset(1)).expect("deleted");
     node.manager.close().expect("closed");
     node.wal.shutdown().expect("shut down");
     let disk = node.disk.kill();
     disk.damage(Path::new("data/log-checkpoint"), &older)
         .expect("restored");
     let node = Node::try_start(disk, true).expect("starts");
-    let log = node.log(small_segments());
-    let found = (log.offsets().log_end, log.end_state());
-    assert_eq!(found, (offset(30), EndState::Verified));
+    let log = node.log(LogConfig::default());
+    assert_eq!(log.offsets().log_start, offset(1));
 }
 
 #[test]
