@@ -81,6 +81,7 @@ func (s *side) warmUpCase(c scenario) {
 	if c.setup.volumes > 0 {
 		limit /= 2 // Their images are in memory.
 	}
+	c.seconds = min(*seconds, max(limit, warmPeriod.Seconds()))
 	warmUp(c.title(), s.pids, limit, func() { s.run(c) })
 }
 
