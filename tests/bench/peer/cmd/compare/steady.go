@@ -39,6 +39,8 @@ var steadyCases = slices.Concat(
 	flatLatencyCases(steadyVolume, 10, 100, 1000),
 	flatLatencyCases(steadyVolume, 30, 100, 1000),
 	flatLatencyCases(steadyVolumes, 10, 100, 1000),
+	// At 10 MB/s on 1,000 partitions, three nodes with their simulated volumes and the clients can fill two cores.
+	flatLatencyCases(steadyVolumes, 5, 1000),
 	[]scenario{
 		besideBackground(steadyCase(steadyVolume, 10, 100), compaction),
 		besideBackground(steadyCase(steadyVolume, 10, 100), diskRead),
