@@ -37,7 +37,10 @@ impl BackgroundJob {
             scheduler.write(IoClass::Writeback, file, zeros, position)
         };
         let result = match self {
-            Self::WriteBack(file) => return writeback::write_back(context, file),
+            Self::WriteBack(files) => {
+                writeback::write_back(context, files)?;
+                return Ok(files.is_empty());
+            }
             Self::Sync(pass) => {
                 pass.step(context)?;
                 if !pass.unsynced.is_empty() {

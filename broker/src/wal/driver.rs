@@ -163,7 +163,7 @@ impl Stepper {
 
     /// Does the next step of the background jobs. Returns false if there is none. An error is fatal.
     pub fn run_job(&mut self) -> Result<bool, WalError> {
-        let Some(mut job) = self.jobs.pop() else {
+        let Some(mut job) = self.jobs.pop(&self.context) else {
             return Ok(false);
         };
         if !job.step(&self.context)? {

@@ -22,7 +22,8 @@ const LATE_EIGHTHS: u64 = 6;
 /// The kernel writes all dirty pages at once when they are old, or when any process calls `sync`. So
 /// more files than this are written back in smaller parts, which keeps the sum of their dirty pages.
 const FILES_WITH_FULL_WRITEBACK: usize = 16;
-const MAX_WRITEBACK_DIVISOR: usize = 8;
+/// The smallest part is the unit of deferred writes, so each write is followed by its writeback.
+const MAX_WRITEBACK_DIVISOR: usize = 16;
 
 pub(super) struct JobSchedule {
     /// Files with appends since the last sync pass began.
@@ -93,7 +94,8 @@ impl JobSchedule {
                 }
             }
             if appends.pass_step(writeback_bytes) && file.writeback.try_mark_queued() {
-                self.due.push_back(BackgroundJob::WriteBack(file.clone()));
+                let files = VecDeque::from([file.clone()]);
+                self.due.push_back(BackgroundJob::WriteBack(files));
             }
         }
     }

@@ -1,5 +1,6 @@
 //! The messages between the callers, the committer and the threads that work for it.
 
+use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
@@ -52,8 +53,8 @@ impl IoTask {
 /// A job for the background thread.
 pub(super) enum BackgroundJob {
     Sync(SyncPass),
-    /// Writes a busy file's dirty pages to the disk, so that they take no memory.
-    WriteBack(Arc<WalFile>),
+    /// Writes the dirty pages of busy files to the disk, before the kernel writes them all at once.
+    WriteBack(VecDeque<Arc<WalFile>>),
     /// Creates a journal file with this path and size.
     PrepareJournalFile(PathBuf, u64),
     /// Creates the reserve file, which keeps disk space for deferred writes.

@@ -372,7 +372,7 @@ impl SharedState {
         let mut jobs = JobQueue::default();
         loop {
             jobs.extend(work.try_iter());
-            let Some(mut job) = jobs.pop().or_else(|| work.recv().ok()) else {
+            let Some(mut job) = jobs.pop(context).or_else(|| work.recv().ok()) else {
                 return;
             };
             match job.step(context) {

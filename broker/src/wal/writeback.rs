@@ -1,6 +1,7 @@
 //! Writes the dirty pages of files to the disk in steps, syncs them, and frees the page cache that no
 //! reader needs. Decision 21 has the reasons.
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use chronik_base::io::rate_limited_log::RateLimitedLog;
 
 use super::context::WalContext;
 use super::file::{MAX_FILES_SYNCED_SINGLY, NameState, WalFile, all_folders};
-use super::scheduler::{IoClass, Turn};
+use super::scheduler::{IoClass, Step, Turn};
 use super::{IoContext, WalError};
 
 /// So many times `writeback_bytes` at the end of a file stay in the page cache. After a failover,
@@ -18,24 +19,40 @@ const CACHED_STEPS: u64 = 8;
 
 static NOT_EVICTED: RateLimitedLog = RateLimitedLog::new("failed evictions from the page cache");
 
-/// Does one step of a busy file's writeback, which makes nothing durable. Deferred writes stay
-/// deferred. Returns whether the file has no more dirty pages.
-pub(super) fn write_back(context: &WalContext, file: &Arc<WalFile>) -> Result<bool, WalError> {
-    let dirty = file.writeback.dirty();
+/// Does one step of the writeback of busy files, which makes nothing durable. Deferred writes stay
+/// deferred. Removes the files that have no more dirty pages.
+pub(super) fn write_back(
+    context: &WalContext,
+    files: &mut VecDeque<Arc<WalFile>>,
+) -> Result<(), WalError> {
     let turn = context.scheduler.turn(IoClass::Writeback);
-    let is_done = write_dirty_pages(std::slice::from_ref(file), &turn, 0)?;
+    let (mut group, mut before, mut bytes) = (Vec::new(), Vec::new(), 0);
+    while let Some(file) = files.front() {
+        let dirty = file.writeback.dirty();
+        bytes += dirty.end - dirty.start;
+        let fits = |step: Step| group.len() < step.files && bytes <= step.bytes;
+        if !group.is_empty() && !turn.step().is_some_and(fits) {
+            break;
+        }
+        group.extend(files.pop_front());
+        before.push(dirty);
+    }
+    let is_done = write_dirty_pages(&group, &turn, 0)?;
     drop(turn);
-    if is_done {
-        file.writeback.mark_done();
+    let step_bytes = context.options.writeback_bytes;
+    for (file, dirty) in group.into_iter().zip(before) {
+        if is_done {
+            file.writeback.mark_done();
+        }
+        let end = file.writeback.dirty().start;
+        if dirty.is_empty() || dirty.start / step_bytes < end / step_bytes {
+            evict_old_pages(context, &file, end);
+        }
+        if !is_done {
+            files.push_back(file);
+        }
     }
-    let (end, step_bytes) = (
-        file.writeback.dirty().start,
-        context.options.writeback_bytes,
-    );
-    if dirty.is_empty() || dirty.start / step_bytes < end / step_bytes {
-        evict_old_pages(context, file, end);
-    }
-    Ok(is_done)
+    Ok(())
 }
 
 /// Files that are made durable with their names, step by step.

@@ -281,3 +281,53 @@ fn files_that_are_written_during_their_sync_pass_count_once_as_open() {
         (1800, 0)
     );
 }
+
+/// Runs a sync pass of many busy files, of which so many are written before each step. Returns the most
+/// files that had dirty pages at once.
+fn dirty_files_during_a_pass(written_per_step: usize) -> usize {
+    const FILES: usize = 300;
+    const UNIT: usize = 1024;
+    let options = WalOptions {
+        writeback_bytes: 16 * UNIT as u64,
+        journal_file_bytes: 2 << 20,
+        journal_files: 32,
+        open_files: 1000,
+        ..options()
+    };
+    let mut f = Fixture::open(&SimDisk::new(), options);
+    f.wal.scheduler().set_fixed_step(Some(STEP));
+    let files = fill_files(&mut f, &[UNIT; FILES]);
+    let mut writes = (FILES..).map(|count| (&files[count % FILES], (count / FILES) as u64));
+    let mut grow = |f: &mut Fixture, count| {
+        for (file, units) in writes.by_ref().take(count) {
+            append(&f.wal, file, units * UNIT as u64, &[7; UNIT], units + 1);
+        }
+        while f.stepper.commit().expect("committed") {}
+    };
+    grow(&mut f, FILES);
+    f.stepper.run().expect("done");
+    begin_sync_pass(&mut f);
+    let mut most = 0;
+    for _ in 0..10 * FILES {
+        grow(&mut f, written_per_step);
+        if f.wal.stats().sync_passes == 1 {
+            assert_eq!(f.wal.stats().urgent_sync_passes, 0);
+            return most;
+        }
+        assert!(f.stepper.run_job().expect("done"));
+        let dirty = files.iter().filter(|it| !it.writeback.dirty().is_empty());
+        most = most.max(dirty.count());
+    }
+    panic!("the pass has not ended");
+}
+
+#[test]
+fn many_busy_files_keep_few_dirty_pages_during_a_sync_pass() {
+    let most = dirty_files_during_a_pass(2);
+    assert!(most <= 3 * STEP.files, "{most}");
+}
+
+#[test]
+fn a_sync_pass_ends_although_the_writeback_falls_behind() {
+    assert!(dirty_files_during_a_pass(STEP.files + 1) > 10 * STEP.files);
+}
