@@ -2,17 +2,23 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use chronik_base::io::disk::{DiskFile, OpenMode, PageWrite};
 
 use super::LogManager;
-use crate::log::checkpoint_policy::{CheckpointLag, SnapshotPolicy};
+use crate::log::checkpoint_policy::{CheckpointLag, MIN_INTERVAL_MS, SnapshotPolicy};
 use crate::log::error::LogError;
 use crate::log::format::FormatFeature;
 use crate::wal::{IoClass, MAX_FILES_SYNCED_SINGLY};
 
 /// A log's snapshot, index and directory count as so many files of a step.
 const FILES_PER_LOG: usize = 2;
+/// A paced checkpoint pauses after its steps, for this long for each log whose files it has written.
+/// The file system writes their directories later and in batches, which no step limits.
+const MAX_PAUSE_PER_LOG: Duration = Duration::from_millis(5);
+/// The limit of all pauses of one checkpoint.
+const MAX_PAUSES: Duration = Duration::from_millis(MIN_INTERVAL_MS);
 
 impl LogManager {
     /// Whether a checkpoint would be worth its cost by now.
@@ -55,9 +61,11 @@ impl LogManager {
             return Ok(());
         }
         self.context.wal.sync_all()?;
+        let scheduler = self.context.wal.scheduler();
+        let pause_per_log = MAX_PAUSE_PER_LOG.min(MAX_PAUSES / captures.len().max(1) as u32);
         let mut captures = captures.into_iter().peekable();
         while captures.peek().is_some() {
-            let turn = self.context.wal.scheduler().turn(IoClass::Maintenance);
+            let turn = scheduler.turn(IoClass::Maintenance);
             let max_logs = (turn.step()).map_or(usize::MAX, |it| it.files.div_ceil(FILES_PER_LOG));
             let mut written = Vec::new();
             while written.len() < max_logs
@@ -67,6 +75,10 @@ impl LogManager {
                 written.extend(files.filter(|files| may_replay && !files.is_empty()));
             }
             self.sync_written(&written)?;
+            drop(turn);
+            if captures.peek().is_some() {
+                scheduler.pause(pause_per_log * written.len() as u32);
+            }
         }
         let (checkpoints, disk) = (&self.context.checkpoints, &*self.context.disk);
         if is_closing || checkpointed_ms.is_none() {

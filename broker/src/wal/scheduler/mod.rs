@@ -90,6 +90,7 @@ impl State {
 pub(crate) struct IoScheduler {
     state: Mutex<State>,
     turn_ended: Condvar,
+    stopped: Condvar,
     paced_turns: AtomicU64,
 }
 
@@ -124,6 +125,15 @@ impl IoScheduler {
     /// Lets all further background I/O run at full speed, because the node stops.
     pub(crate) fn stop_pacing(&self) {
         self.state.lock().pace = Pace::Stopped;
+        self.stopped.notify_all();
+    }
+
+    /// Leaves the disk to others for this time, if I/O is paced by real time. Blocks.
+    pub(crate) fn pause(&self, time: Duration) {
+        let mut state = self.state.lock();
+        if matches!(state.pace, Pace::Measured { .. }) && state.step().is_some() {
+            self.stopped.wait_for(&mut state, time);
+        }
     }
 
     /// The size of a step. `None` while I/O is not paced.
