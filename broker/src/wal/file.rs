@@ -27,6 +27,9 @@ use super::{Append, FlushListener, IoContext, Refusal, WalError};
 /// write between two such positions in one large folio. Any other write needs several, and a third
 /// more CPU time.
 const WRITE_UNIT_BYTES: u64 = 64 << 10;
+/// The unit while half of the reserve file is used, so that twice as many files can defer. One that
+/// can't has dirty pages after each append.
+const SMALL_WRITE_UNIT_BYTES: u64 = WRITE_UNIT_BYTES / 2;
 
 /// Up to this number, unsynced files are synced one by one. If more must be synced at once, one
 /// `syncfs` is faster (500 files with one append each: 50 ms instead of 1,000 ms), although it also
@@ -274,7 +277,12 @@ impl WalFile {
                 from = to;
             }
         }
-        let last_unit = end - end % WRITE_UNIT_BYTES;
+        let unit = if self.reserve_file.is_half_used() {
+            SMALL_WRITE_UNIT_BYTES
+        } else {
+            WRITE_UNIT_BYTES
+        };
+        let last_unit = end - end % unit;
         if last_unit <= start {
             if self.defer(&mut deferred, appends, start..end) {
                 return Ok(None);

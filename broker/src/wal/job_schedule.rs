@@ -22,8 +22,8 @@ const LATE_EIGHTHS: u64 = 6;
 /// The kernel writes all dirty pages at once when they are old, or when any process calls `sync`. So
 /// more files than this are written back in smaller parts, which keeps the sum of their dirty pages.
 const FILES_WITH_FULL_WRITEBACK: usize = 16;
-/// The smallest part is the unit of deferred writes, so each write is followed by its writeback.
-const MAX_WRITEBACK_DIVISOR: usize = 16;
+/// The smallest part is the small unit of deferred writes, so each write is followed by its writeback.
+const MAX_WRITEBACK_DIVISOR: usize = 32;
 
 pub(super) struct JobSchedule {
     /// Files with appends since the last sync pass began.

@@ -98,6 +98,11 @@ impl ReserveFile {
             && self.reserved.load(Ordering::Relaxed) + space <= self.bytes
     }
 
+    /// Whether deferred writes have reserved more than half of the file.
+    pub(super) fn is_half_used(&self) -> bool {
+        self.reserved.load(Ordering::Relaxed) > self.bytes / 2
+    }
+
     /// Reserves `space` more bytes for deferred writes. Returns false if there is too little left.
     pub(super) fn reserve(&self, space: u64) -> bool {
         let add = |reserved: u64| reserved.checked_add(space).filter(|all| *all <= self.bytes);

@@ -301,6 +301,25 @@ mod tests {
     }
 
     #[test]
+    fn a_pause_lasts_only_while_io_is_paced_by_real_time() {
+        const HOUR: Duration = Duration::from_hours(1);
+        let scheduler = IoScheduler::default();
+        scheduler.pause(HOUR);
+        scheduler.set_fixed_step(Some(STEP));
+        scheduler.pause(HOUR);
+        scheduler.set_fixed_step(None);
+        let (before, short) = (Instant::now(), Duration::from_millis(1));
+        scheduler.note_commit(before + HOUR, StepLimits::new(short, 0));
+        scheduler.pause(short);
+        assert!(before.elapsed() >= short);
+        std::thread::scope(|threads| {
+            threads.spawn(|| scheduler.pause(HOUR));
+            scheduler.stop_pacing();
+        });
+        scheduler.pause(HOUR);
+    }
+
+    #[test]
     fn a_turn_begins_when_the_one_before_has_ended_or_expired() {
         let scheduler = IoScheduler::default();
         scheduler.set_fixed_step(Some(STEP));

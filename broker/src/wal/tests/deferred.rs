@@ -249,3 +249,23 @@ fn writes_end_at_multiples_of_64_kib_and_the_rest_is_deferred() {
     Fixture::open(&after, options());
     assert_eq!(contents(&after, f.file.path()), Some(expected));
 }
+
+#[test]
+fn writes_end_at_multiples_of_32_kib_while_half_of_the_ballast_is_used() {
+    let written_beside = |others: usize| {
+        let mut f = scaled_fixture(b"first ", 8);
+        for n in 0..others {
+            let path = PathBuf::from(format!("/data/wal/other/{n}/0.log"));
+            let file = f.wal.file(path, Weak::<RecordingListener>::new());
+            for (position, length) in [(0, 1), (1, 26 << 10)] {
+                append(&f.wal, &file, position, &vec![1; length], position);
+                while f.stepper.commit().expect("committed") {}
+            }
+        }
+        f.append(6, &vec![2; 40 << 10], 2);
+        while f.stepper.commit().expect("committed") {}
+        on_disk(&f).len()
+    };
+    // Each of the others reserves a sixteenth.
+    assert_eq!((written_beside(8), written_beside(9)), (6, 32 << 10));
+}
