@@ -300,7 +300,7 @@ impl PoolSizes {
             response_bytes: settings.response_bytes.unwrap_or(scaled(128 * MIB)),
             wal_queue_bytes: scaled(64 * MIB),
             // It does not grow, because the WAL sets aside as much space on the disk.
-            wal_deferred_bytes: to_usize(resources.shrunk(16 * MIB)),
+            wal_deferred_bytes: to_usize(resources.shrunk(32 * MIB)),
             follower_queue_bytes: scaled(32 * MIB),
             // It shrinks later than the others, because a smaller map costs more passes over a log.
             compaction_bytes: to_usize(match settings.compaction_bytes {

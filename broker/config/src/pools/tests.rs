@@ -60,13 +60,13 @@ fn any_cores() -> impl Strategy<Value = usize> {
 fn the_sizes_on_a_small_an_ordinary_and_a_large_machine() {
     let small = sizes(96, 256 * MIB);
     assert_eq!(threads(&small), [2, 2, 2, 1, 1, 8, 2, 1, 2, 8]);
-    assert_eq!(mebibytes(&small), [16, 16, 16, 8, 2, 4, 32]);
+    assert_eq!(mebibytes(&small), [16, 16, 16, 8, 4, 4, 32]);
     let ordinary = sizes(8, 16 * GIB);
     assert_eq!(threads(&ordinary), [8, 8, 4, 3, 4, 8, 8, 4, 8, 8]);
-    assert_eq!(mebibytes(&ordinary), [128, 100, 128, 64, 16, 32, 128]);
+    assert_eq!(mebibytes(&ordinary), [128, 100, 128, 64, 32, 32, 128]);
     let large = sizes(96, 384 * GIB);
     assert_eq!(threads(&large), [16, 16, 4, 7, 8, 32, 16, 8, 8, 32]);
-    assert_eq!(mebibytes(&large), [512, 100, 512, 256, 16, 128, 128]);
+    assert_eq!(mebibytes(&large), [512, 100, 512, 256, 32, 128, 128]);
     assert_eq!(large.threads(), sizes(32, 64 * GIB).threads());
     assert_eq!(large.live_lanes, 7);
     assert_eq!(large.bytes(), sizes(32, 64 * GIB).bytes());
@@ -112,7 +112,7 @@ proptest! {
     #[test]
     fn ordinary_machines_have_the_standard_sizes(cores in 1..=8_usize, memory in 2 * GIB..1 << 40) {
         let sizes = sizes(cores, memory);
-        prop_assert_eq!(mebibytes(&sizes), [128, 100, 128, 64, 16, 32, 128]);
+        prop_assert_eq!(mebibytes(&sizes), [128, 100, 128, 64, 32, 32, 128]);
         prop_assert_eq!([sizes.network_threads, sizes.runtime_threads], [cores; 2]);
         prop_assert_eq!([sizes.disk_read_threads, sizes.recovery_threads], [8; 2]);
     }
