@@ -116,10 +116,11 @@ impl WalContext {
         self.full.load(Ordering::Relaxed)
     }
 
+    /// The space that will be free once the deferred writes are in their files.
     pub(super) fn free_bytes(&self) -> Result<u64, WalError> {
-        self.disk
-            .free_bytes(&self.root)
-            .context("read the free space of", &self.root)
+        let free = self.disk.free_bytes(&self.root);
+        let free = free.context("read the free space of", &self.root)?;
+        Ok(free.saturating_sub(self.reserve_file.reserved()))
     }
 
     /// Checks the free space. A full disk must have somewhat more than `reserve_bytes` free before

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc;
 
-use chronik_base::io::disk::{Disk, OpenMode};
+use chronik_base::io::disk::{Disk, OpenMode, is_full_error};
 use chronik_base::io::rng::Rng;
 use parking_lot::Mutex;
 
@@ -28,7 +28,15 @@ pub(super) fn open(
     skipped_rounds: u64,
 ) -> Result<(Arc<WalContext>, Committer), WalError> {
     let root = dir.parent().unwrap_or(dir).to_owned();
-    let mut recovered = recovery::recover(disk.as_ref(), dir, &root, &options)?;
+    let recover = || recovery::recover(disk.as_ref(), dir, &root, &options);
+    let mut recovered = match recover() {
+        Err(WalError::Io { source, .. }) if is_full_error(&source) => {
+            ReserveFile::remove_for_replay(disk.as_ref(), dir)
+                .context("delete the reserve file in", dir)?;
+            recover()?
+        }
+        other => other?,
+    };
     recovered.existing.next_round += skipped_rounds;
     let (file_bytes, files) = (options.journal_file_bytes, options.journal_files.max(1));
     let ring = JournalRing::open(

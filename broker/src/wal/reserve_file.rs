@@ -76,6 +76,17 @@ impl ReserveFile {
         })
     }
 
+    /// Removes the reserve file of the last run, because the disk is too full for the replay of that
+    /// run's deferred writes.
+    pub(super) fn remove_for_replay(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+        let path = dir.join(FILE_NAME);
+        tracing::warn!(
+            path = %path.display(),
+            "the disk is full: deleting the reserve file to make room for the journal's replay"
+        );
+        remove_if_there(disk, &path)
+    }
+
     pub(super) fn path(&self) -> &Path {
         &self.path
     }
@@ -94,13 +105,17 @@ impl ReserveFile {
 
     /// Whether `reserve` would succeed now.
     pub(super) fn has_room(&self, space: u64) -> bool {
-        self.is_ready.load(Ordering::Acquire)
-            && self.reserved.load(Ordering::Relaxed) + space <= self.bytes
+        self.is_ready.load(Ordering::Acquire) && self.reserved() + space <= self.bytes
+    }
+
+    /// Disk space that the deferred writes will take at most.
+    pub(super) fn reserved(&self) -> u64 {
+        self.reserved.load(Ordering::Relaxed)
     }
 
     /// Whether deferred writes have reserved more than half of the file.
     pub(super) fn is_half_used(&self) -> bool {
-        self.reserved.load(Ordering::Relaxed) > self.bytes / 2
+        self.reserved() > self.bytes / 2
     }
 
     /// Reserves `space` more bytes for deferred writes. Returns false if there is too little left.

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use chronik_base::io::disk::{DiskFile, OpenMode, PageWrite};
@@ -19,6 +20,8 @@ const FILES_PER_LOG: usize = 2;
 const MAX_PAUSE_PER_LOG: Duration = Duration::from_millis(5);
 /// The limit of all pauses of one checkpoint.
 const MAX_PAUSES: Duration = Duration::from_millis(MIN_INTERVAL_MS);
+/// With less space to spare there are no pauses, because old segments are removed only afterwards.
+const SPARE_BYTES_FOR_PAUSES: u64 = 1 << 30;
 
 impl LogManager {
     /// Whether a checkpoint would be worth its cost by now.
@@ -44,8 +47,28 @@ impl LogManager {
         lag.is_due()
     }
 
-    /// Writes a checkpoint of all logs, if one has changed.
+    /// Writes a checkpoint of all logs, if one has changed. Neither it nor a running one pauses.
     pub(in crate::log) fn checkpoint(&self, is_closing: bool) -> Result<(), LogError> {
+        self.checkpoint_waiters.fetch_add(1, Ordering::Relaxed);
+        let result = self.write_checkpoint(is_closing);
+        self.checkpoint_waiters.fetch_sub(1, Ordering::Relaxed);
+        result
+    }
+
+    /// The same with pauses, unless the disk is nearly full.
+    pub(super) fn spread_checkpoint(&self) -> Result<(), LogError> {
+        if self
+            .context
+            .wal
+            .has_space_to_spare(SPARE_BYTES_FOR_PAUSES)?
+        {
+            self.write_checkpoint(false)
+        } else {
+            self.checkpoint(false)
+        }
+    }
+
+    fn write_checkpoint(&self, is_closing: bool) -> Result<(), LogError> {
         let mut checkpointed_ms = self.checkpointed_ms.lock();
         let (logs, now_ms) = (self.logs(), self.monotonic_ms());
         let elapsed_ms = checkpointed_ms.map_or(0, |ms| now_ms.saturating_sub(ms));
@@ -76,7 +99,7 @@ impl LogManager {
             }
             self.sync_written(&written)?;
             drop(turn);
-            if captures.peek().is_some() {
+            if captures.peek().is_some() && self.checkpoint_waiters.load(Ordering::Relaxed) == 0 {
                 scheduler.pause(pause_per_log * written.len() as u32);
             }
         }

@@ -168,6 +168,34 @@ fn on_a_full_disk_the_ballast_makes_room_for_what_was_acknowledged() {
 }
 
 #[test]
+fn a_start_on_a_full_disk_replays_into_the_space_of_the_ballast() {
+    let mut f = fixture(b"first ");
+    f.append(6, &[2; 20_000], 2);
+    f.stepper.commit().expect("committed");
+    assert_eq!(on_disk(&f), b"first ");
+    let after = f.disk.kill();
+    after.set_capacity(Some(after.used()));
+    let options = WalOptions {
+        deferred_bytes: DEFERRED,
+        journal_file_bytes: 128 << 10,
+        ..options()
+    };
+    Fixture::open(&after, options);
+    let replayed = contents(&after, f.file.path());
+    assert_eq!(replayed, Some([&b"first "[..], &[2; 20_000]].concat()));
+}
+
+#[test]
+fn deferred_writes_count_as_used_space() {
+    let mut f = fixture(b"first ");
+    f.append(6, &[2; 20_000], 2);
+    f.stepper.commit().expect("committed");
+    f.disk.set_capacity(Some(f.disk.used() + 30_000));
+    assert!(f.wal.has_space_to_spare(5000).expect("known"));
+    assert!(!f.wal.has_space_to_spare(15_000).expect("known"));
+}
+
+#[test]
 fn no_more_is_put_off_than_the_ballast_has_room_for() {
     let mut f = fixture(b"first ");
     let files: Vec<_> = (2..30)
