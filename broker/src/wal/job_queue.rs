@@ -31,7 +31,7 @@ impl JobQueue {
             }
             BackgroundJob::Sync(_) => self.passes.push_back(job),
             BackgroundJob::WriteBack(files) if self.busy_files.is_empty() => {
-                self.busy_files = files
+                self.busy_files = files;
             }
             BackgroundJob::WriteBack(files) => self.busy_files.extend(files),
         }

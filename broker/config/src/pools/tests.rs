@@ -186,8 +186,8 @@ fn too_little_memory_is_reported() {
         ("log.cleaner.dedupe.buffer.size", "134217728"),
     ];
     let greedy = sizes_on(&SizedMachine(2, Some(256 * MIB)), &settings);
-    assert_eq!(mebibytes(&greedy), [16, 16, 128, 8, 2, 4, 64]);
-    assert!(greedy.warnings[0].contains("268 MiB of the 256 MiB"));
+    assert_eq!(mebibytes(&greedy), [16, 16, 128, 8, 4, 4, 64]);
+    assert!(greedy.warnings[0].contains("270 MiB of the 256 MiB"));
 }
 
 #[test]

@@ -170,7 +170,7 @@ fn on_a_full_disk_the_ballast_makes_room_for_what_was_acknowledged() {
 #[test]
 fn a_start_on_a_full_disk_replays_into_the_space_of_the_ballast() {
     let mut f = fixture(b"first ");
-    f.append(6, &[2; 20_000], 2);
+    f.append(6, &[2; 10_000], 2);
     f.stepper.commit().expect("committed");
     assert_eq!(on_disk(&f), b"first ");
     let after = f.disk.kill();
@@ -182,17 +182,17 @@ fn a_start_on_a_full_disk_replays_into_the_space_of_the_ballast() {
     };
     Fixture::open(&after, options);
     let replayed = contents(&after, f.file.path());
-    assert_eq!(replayed, Some([&b"first "[..], &[2; 20_000]].concat()));
+    assert_eq!(replayed, Some([&b"first "[..], &[2; 10_000]].concat()));
 }
 
 #[test]
 fn deferred_writes_count_as_used_space() {
     let mut f = fixture(b"first ");
-    f.append(6, &[2; 20_000], 2);
+    f.append(6, &[2; 10_000], 2);
     f.stepper.commit().expect("committed");
-    f.disk.set_capacity(Some(f.disk.used() + 30_000));
+    f.disk.set_capacity(Some(f.disk.used() + 25_000));
     assert!(f.wal.has_space_to_spare(5000).expect("known"));
-    assert!(!f.wal.has_space_to_spare(15_000).expect("known"));
+    assert!(!f.wal.has_space_to_spare(20_000).expect("known"));
 }
 
 #[test]
@@ -285,15 +285,17 @@ fn writes_end_at_multiples_of_32_kib_while_half_of_the_ballast_is_used() {
         for n in 0..others {
             let path = PathBuf::from(format!("/data/wal/other/{n}/0.log"));
             let file = f.wal.file(path, Weak::<RecordingListener>::new());
-            for (position, length) in [(0, 1), (1, 26 << 10)] {
+            for (position, length) in [(0, 1), (1, 10 << 10)] {
                 append(&f.wal, &file, position, &vec![1; length], position);
                 while f.stepper.commit().expect("committed") {}
             }
         }
-        f.append(6, &vec![2; 40 << 10], 2);
-        while f.stepper.commit().expect("committed") {}
+        for count in 0..4 {
+            f.append(6 + count * 10_000, &[2; 10_000], count + 2);
+            while f.stepper.commit().expect("committed") {}
+        }
         on_disk(&f).len()
     };
-    // Each of the others reserves a sixteenth.
-    assert_eq!((written_beside(8), written_beside(9)), (6, 32 << 10));
+    // Each of the others reserves 16 of the 512 KiB.
+    assert_eq!((written_beside(8), written_beside(17)), (6, 32 << 10));
 }
