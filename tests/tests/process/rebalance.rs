@@ -110,9 +110,18 @@ impl SkewedLoad {
 
     /// Waits until so many more rounds are written and read.
     fn wait_for_rounds(&self, rounds: u64) {
-        let goal = (self.counts.rounds.load(Ordering::Relaxed) + rounds) * PARTITIONS as u64;
-        wait_until("records to be written and read", || {
-            self.counts.consumed.load(Ordering::Relaxed) >= goal
+        let goal = self.counts.rounds.load(Ordering::Relaxed) + rounds;
+        wait_until("records to be written", || {
+            let is_written = self.counts.rounds.load(Ordering::Relaxed) >= goal;
+            assert!(
+                is_written || !self.producer.is_finished(),
+                "the producer failed"
+            );
+            is_written
+        });
+        wait_until("records to be read", || {
+            assert!(!self.consumer.is_finished(), "the consumer failed");
+            self.counts.consumed.load(Ordering::Relaxed) >= goal * PARTITIONS as u64
         });
     }
 

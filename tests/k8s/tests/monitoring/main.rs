@@ -15,7 +15,7 @@ use chronik_tests::exposition::{ExpositionFormat, Labels, Sample, parse_metrics}
 use chronik_tests::object_store::TestStore;
 use chronik_tests::raw_connection::exceed_connection_limit;
 use chronik_tests::secured::SecurityFiles;
-use chronik_tests::{Cluster, Node, NodeBuilder, wait_until};
+use chronik_tests::{Cluster, Node, NodeBuilder, wait_for, wait_until};
 use promql::{QueryEngine, Scrape};
 use serde_json::Value;
 
@@ -176,11 +176,14 @@ fn every_query_finds_series_in_the_metrics_of_running_brokers() {
     let before = [scrape(cluster.nodes()), mirrored.clone()].concat();
     use_cluster(&cluster, "second");
     let mut now = [scrape(cluster.nodes()), mirrored].concat();
-    // Only a listener with TLS has this metric.
+    // Only a listener with TLS has this metric. Its task may first run after the node is ready.
+    let expiry_metric = "chronik_kafka_certificate_expiry_timestamp_seconds";
     let files = SecurityFiles::new();
     let secured = files.secure(NodeBuilder::default()).start();
-    let expiry = scrape([&secured].into_iter()).into_iter();
-    now.extend(expiry.filter(|it| it.name == "chronik_kafka_certificate_expiry_timestamp_seconds"));
+    now.push(wait_for("the expiry of the certificate", || {
+        let mut series = scrape([&secured].into_iter()).into_iter();
+        series.find(|it| it.name == expiry_metric)
+    }));
     now.extend(damage_series());
     now.extend(operator::samples(operator::PAGE));
     let engine = QueryEngine {
