@@ -101,7 +101,16 @@ impl SkewedLoad {
                 };
                 let round = String::from_utf8_lossy(record.payload().unwrap_or_default());
                 let next = &mut next_rounds[record.partition() as usize];
-                assert_eq!(round.trim_end(), next.to_string());
+                assert_eq!(
+                    round.trim_end(),
+                    record.offset().to_string(),
+                    "the log is wrong"
+                );
+                assert_eq!(
+                    round.trim_end(),
+                    next.to_string(),
+                    "the consumer has jumped"
+                );
                 *next += 1;
                 counts.consumed.fetch_add(1, Ordering::Relaxed);
             }
