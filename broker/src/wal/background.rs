@@ -27,7 +27,7 @@ impl BackgroundJob {
     /// notified.
     pub(super) fn step(&mut self, context: &WalContext) -> Result<bool, WalError> {
         let write_zeros = |file: &dyn DiskFile, zeros: &[u8], position| {
-            let is_in_time = *context.urgency.lock() == Urgency::InTime;
+            let is_in_time = *context.urgency.lock() <= Urgency::InTime;
             let unpaced = IoScheduler::default();
             let scheduler = if is_in_time {
                 &context.scheduler
@@ -85,20 +85,29 @@ fn postpone_without_descriptor<T: Default>(created: io::Result<T>, path: &Path) 
 }
 
 impl SyncPass {
+    /// Pauses before the next step, if the pass has time. Blocks.
+    pub(super) fn spread(&self, context: &WalContext) {
+        let is_early = *context.urgency.lock() == Urgency::Early;
+        if is_early && let Some(step) = context.scheduler.step() {
+            let count = step.files.min(self.unsynced.files.len());
+            context.scheduler.spread(count, self.total_files);
+        }
+    }
+
     fn step(&mut self, context: &WalContext) -> Result<(), WalError> {
         if self.unsynced.is_empty() {
             return Ok(());
         }
         let (scheduler, urgency) = (&context.scheduler, *context.urgency.lock());
         let step = scheduler.step();
-        if urgency != Urgency::InTime
+        if urgency > Urgency::InTime
             && step.is_some()
             && !std::mem::replace(&mut self.was_urgent, true)
         {
             add(&context.counters.urgent_sync_passes, 1);
         }
         let turn = match urgency {
-            Urgency::InTime => scheduler.turn(IoClass::Writeback),
+            Urgency::Early | Urgency::InTime => scheduler.turn(IoClass::Writeback),
             Urgency::Late => Turn::out_of_order(step.map(|step| Step {
                 bytes: LATE_STEPS as u64 * step.bytes,
                 files: LATE_STEPS * step.files,

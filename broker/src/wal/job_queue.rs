@@ -37,12 +37,18 @@ impl JobQueue {
         }
     }
 
+    /// Takes the next job. Blocks while a sync pass pauses, which it does only if no other job is due.
     pub(super) fn pop(&mut self, context: &WalContext) -> Option<BackgroundJob> {
         if let Some(job) = self.new_files.pop_front() {
             return Some(job);
         }
         if self.busy_files.is_empty() || !self.can_pass_wait(context) {
             self.writeback_steps_in_a_row = 0;
+            if self.busy_files.is_empty()
+                && let Some(BackgroundJob::Sync(pass)) = self.passes.front()
+            {
+                pass.spread(context);
+            }
             return self.passes.pop_front();
         }
         self.writeback_steps_in_a_row += usize::from(!self.passes.is_empty());
@@ -54,7 +60,7 @@ impl JobQueue {
         self.passes.is_empty()
             || self.writeback_steps_in_a_row < WRITEBACK_STEPS_PER_PASS_STEP
                 && context.scheduler.step().is_some()
-                && *context.urgency.lock() == Urgency::InTime
+                && *context.urgency.lock() <= Urgency::InTime
     }
 }
 

@@ -19,6 +19,9 @@ const FLOODED_EIGHTHS: u64 = 4;
 /// From here on a pass no longer waits for turns.
 const LATE_EIGHTHS: u64 = 6;
 
+/// So many files are synced so quickly that a pass needs no pauses, and can free a journal file in time.
+const FEW_FILES: usize = 2 * MAX_FILES_SYNCED_SINGLY;
+
 /// The kernel writes all dirty pages at once when they are old, or when any process calls `sync`. So
 /// more files than this are written back in smaller parts, which keeps the sum of their dirty pages.
 const FILES_WITH_FULL_WRITEBACK: usize = 16;
@@ -134,10 +137,14 @@ impl JobSchedule {
             pacing.is_flooded
         };
         let lacks_descriptors = 4 * self.unsynced_files() >= 3 * context.options.open_files;
+        let can_be_spread =
+            (FEW_FILES + 1..context.options.open_files / 2).contains(&self.unsynced_files());
         let urgency = if needs_sync_pass || is_flooded || lacks_descriptors {
             Urgency::Immediate
         } else if live_eighths >= LATE_EIGHTHS || ring.is_next_file_late() {
             Urgency::Late
+        } else if live_eighths < DUE_EIGHTHS && can_be_spread {
+            Urgency::Early
         } else {
             Urgency::InTime
         };
@@ -146,8 +153,7 @@ impl JobSchedule {
         }
         let many_open = self.dirty.len() >= (context.options.open_files / 2).max(1);
         // Filling another journal file with zeros costs more than syncing a few files.
-        let reuses_file =
-            self.unsynced_files() <= 2 * MAX_FILES_SYNCED_SINGLY && ring.can_free_next_file();
+        let reuses_file = self.unsynced_files() <= FEW_FILES && ring.can_free_next_file();
         let is_due = needs_sync_pass
             || many_open
             || (reuses_file && ring.is_in_use())
@@ -162,6 +168,7 @@ impl JobSchedule {
                 (commit.dirty, commit.last_pass) = (false, self.begun_passes);
             }
             self.due.push_back(BackgroundJob::Sync(SyncPass {
+                total_files: files.len(),
                 unsynced: UnsyncedFiles::new(files),
                 was_urgent: false,
                 upto: ring.end(),

@@ -71,8 +71,10 @@ pub(super) enum JobResult {
 }
 
 /// How soon the running sync pass must end, and a new journal file be ready.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Urgency {
+    /// It has many files, and the journal has much room. It takes turns, and pauses between them.
+    Early,
     /// It takes turns with other background I/O.
     InTime,
     /// The journal is running out. It does large steps, and waits for no turn.
@@ -86,6 +88,8 @@ pub(super) enum Urgency {
 #[derive(Default)]
 pub(super) struct SyncPass {
     pub(super) unsynced: UnsyncedFiles,
+    /// The number of files at its beginning.
+    pub(super) total_files: usize,
     /// Whether it has done a step without waiting for its turn.
     pub(super) was_urgent: bool,
     pub(super) upto: Position,

@@ -478,6 +478,12 @@ impl GroupCommitWal {
 
     /// Syncs all files that have unsynced appends. Blocks.
     pub fn sync_all(&self) -> Result<(), WalError> {
+        let _waiter = self.scheduler().waiter();
+        self.sync_all_with_pauses()
+    }
+
+    /// The same for a caller that has time: with many files it may take some seconds longer.
+    pub(crate) fn sync_all_with_pauses(&self) -> Result<(), WalError> {
         self.wait_for(Operation::SyncAll)
     }
 

@@ -2,24 +2,17 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use chronik_base::io::disk::{DiskFile, OpenMode, PageWrite};
 
 use super::LogManager;
-use crate::log::checkpoint_policy::{CheckpointLag, MIN_INTERVAL_MS, SnapshotPolicy};
+use crate::log::checkpoint_policy::{CheckpointLag, SnapshotPolicy};
 use crate::log::error::LogError;
 use crate::log::format::FormatFeature;
 use crate::wal::{IoClass, MAX_FILES_SYNCED_SINGLY};
 
 /// A log's snapshot, index and directory count as so many files of a step.
 const FILES_PER_LOG: usize = 2;
-/// A paced checkpoint pauses after its steps, for this long for each log whose files it has written.
-/// The file system writes their directories later and in batches, which no step limits.
-const MAX_PAUSE_PER_LOG: Duration = Duration::from_millis(5);
-/// The limit of all pauses of one checkpoint.
-const MAX_PAUSES: Duration = Duration::from_millis(MIN_INTERVAL_MS);
 /// With less space to spare there are no pauses, because old segments are removed only afterwards.
 const SPARE_BYTES_FOR_PAUSES: u64 = 1 << 30;
 
@@ -49,10 +42,8 @@ impl LogManager {
 
     /// Writes a checkpoint of all logs, if one has changed. Neither it nor a running one pauses.
     pub(in crate::log) fn checkpoint(&self, is_closing: bool) -> Result<(), LogError> {
-        self.checkpoint_waiters.fetch_add(1, Ordering::Relaxed);
-        let result = self.write_checkpoint(is_closing);
-        self.checkpoint_waiters.fetch_sub(1, Ordering::Relaxed);
-        result
+        let _waiter = self.context.wal.scheduler().waiter();
+        self.write_checkpoint(is_closing)
     }
 
     /// The same with pauses, unless the disk is nearly full.
@@ -83,9 +74,9 @@ impl LogManager {
         if captures.is_empty() && !self.context.checkpoints.current().is_unsaved() {
             return Ok(());
         }
-        self.context.wal.sync_all()?;
+        self.context.wal.sync_all_with_pauses()?;
         let scheduler = self.context.wal.scheduler();
-        let pause_per_log = MAX_PAUSE_PER_LOG.min(MAX_PAUSES / captures.len().max(1) as u32);
+        let total_logs = captures.len();
         let mut captures = captures.into_iter().peekable();
         while captures.peek().is_some() {
             let turn = scheduler.turn(IoClass::Maintenance);
@@ -99,8 +90,9 @@ impl LogManager {
             }
             self.sync_written(&written)?;
             drop(turn);
-            if captures.peek().is_some() && self.checkpoint_waiters.load(Ordering::Relaxed) == 0 {
-                scheduler.pause(pause_per_log * written.len() as u32);
+            // The file system writes their directories later and in batches, which no step limits.
+            if captures.peek().is_some() {
+                scheduler.spread(written.len(), total_logs);
             }
         }
         let (checkpoints, disk) = (&self.context.checkpoints, &*self.context.disk);

@@ -66,8 +66,6 @@ pub struct LogManager {
     /// When the last checkpoint was made, ms of the monotonic clock. Held while one is made, so that
     /// an older capture never replaces a newer one.
     checkpointed_ms: Mutex<Option<u64>>,
-    /// The number of callers that wait for a checkpoint, which then does not pause.
-    checkpoint_waiters: AtomicU64,
     /// When the logs were opened, ms of the wall clock and of the monotonic one.
     opened_at: (i64, u64),
     schedule: Mutex<Schedule>,
@@ -205,7 +203,6 @@ impl LogManager {
             logs: RwLock::new(logs),
             changing: Mutex::default(),
             checkpointed_ms: Mutex::default(),
-            checkpoint_waiters: AtomicU64::default(),
             opened_at,
             schedule: Mutex::default(),
             cleaner: Mutex::default(),

@@ -243,3 +243,27 @@ fn a_compaction_writes_in_steps_and_the_same_however_many_logs_are_idle() {
     assert!(steps > 20 && bytes <= steps * 512, "{steps}, {bytes}");
     assert_eq!(total(&few, Operation::Sync, ".cleaned").1, 0);
 }
+
+#[test]
+fn a_checkpoint_pauses_between_its_logs_unless_somebody_waits_for_it() {
+    let paused_ms = |checkpoint: fn(&Node)| {
+        let node = start();
+        node.use_format(6);
+        let config = Arc::new(LogConfig::default());
+        for index in 0..10 {
+            let log = (node.manager).open_or_create("topic", id(1, index), config.clone());
+            produce(&log.expect("made"), 0, 0, 1);
+        }
+        node.wal.sync_all().expect("synced");
+        let (bytes, files) = (512, 2);
+        let scheduler = node.wal.scheduler();
+        scheduler.set_fixed_step(Some(Step { bytes, files }));
+        checkpoint(&node);
+        scheduler.take_paused_time().as_millis()
+    };
+    assert_eq!(paused_ms(|node| maintain_after(node, 60_000)), 9 * 5);
+    assert_eq!(
+        paused_ms(|node| node.manager.checkpoint(false).expect("written")),
+        0
+    );
+}

@@ -28,6 +28,13 @@ const PACED_TIME: Duration = Duration::from_secs(1);
 /// holds up nothing else.
 const MAX_TURN_TIME: Duration = Duration::from_millis(100);
 
+/// Work on many files that has time pauses for this long for each, so that it is spread out.
+const MAX_PAUSE_PER_FILE: Duration = Duration::from_millis(5);
+/// The limit of all pauses of one such piece of work.
+const MAX_PAUSES: Duration = Duration::from_secs(5);
+/// The limit of one pause, in which its thread does no other work either.
+const MAX_PAUSE: Duration = Duration::from_millis(100);
+
 /// The kinds of background I/O. Writeback goes first, and the others alternate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum IoClass {
@@ -71,6 +78,11 @@ struct State {
     queue: TurnQueue,
     /// The ticket that has the turn, and when the turn expires.
     holder: Option<(u64, Instant)>,
+    /// The number of [`Waiter`]s.
+    waiters: usize,
+    /// The sum of all pauses, also with a fixed step, where they take no time.
+    #[cfg(test)]
+    paused: Duration,
 }
 
 impl State {
@@ -90,9 +102,13 @@ impl State {
 pub(crate) struct IoScheduler {
     state: Mutex<State>,
     turn_ended: Condvar,
-    stopped: Condvar,
+    pause_ended: Condvar,
     paced_turns: AtomicU64,
 }
+
+/// Somebody who waits for a sync pass or a checkpoint. While one exists, background work does not pause.
+#[must_use]
+pub(crate) struct Waiter<'a>(&'a IoScheduler);
 
 /// The right to do one step. The holder must not ask for another turn, or wait for the WAL.
 pub(crate) struct Turn<'a> {
@@ -125,15 +141,41 @@ impl IoScheduler {
     /// Lets all further background I/O run at full speed, because the node stops.
     pub(crate) fn stop_pacing(&self) {
         self.state.lock().pace = Pace::Stopped;
-        self.stopped.notify_all();
+        self.pause_ended.notify_all();
     }
 
-    /// Leaves the disk to others for this time, if I/O is paced by real time. Blocks.
-    pub(crate) fn pause(&self, time: Duration) {
+    /// Ends all pauses, and allows none until the result is dropped.
+    pub(crate) fn waiter(&self) -> Waiter<'_> {
+        self.state.lock().waiters += 1;
+        self.pause_ended.notify_all();
+        Waiter(self)
+    }
+
+    /// Pauses work on `total` files or logs between two steps, of which one has `count` of them. Blocks.
+    pub(crate) fn spread(&self, count: usize, total: usize) {
+        let each = MAX_PAUSE_PER_FILE.min(MAX_PAUSES / total.max(1) as u32);
+        self.pause(MAX_PAUSE.min(each * count as u32));
+    }
+
+    /// Leaves the disk and the cores to others for this time, if I/O is paced by real time. Blocks.
+    fn pause(&self, time: Duration) {
         let mut state = self.state.lock();
-        if matches!(state.pace, Pace::Measured { .. }) && state.step().is_some() {
-            self.stopped.wait_for(&mut state, time);
+        if state.waiters > 0 || state.step().is_none() {
+            return;
         }
+        #[cfg(test)]
+        {
+            state.paused += time;
+        }
+        if matches!(state.pace, Pace::Measured { .. }) {
+            self.pause_ended.wait_for(&mut state, time);
+        }
+    }
+
+    /// The sum of the pauses since the last call.
+    #[cfg(test)]
+    pub(crate) fn take_paused_time(&self) -> Duration {
+        std::mem::take(&mut self.state.lock().paused)
     }
 
     /// The size of a step. `None` while I/O is not paced.
@@ -249,6 +291,12 @@ impl Turn<'_> {
     }
 }
 
+impl Drop for Waiter<'_> {
+    fn drop(&mut self) {
+        self.0.state.lock().waiters -= 1;
+    }
+}
+
 impl Drop for PacedTurn<'_> {
     fn drop(&mut self) {
         let mut state = self.scheduler.state.lock();
@@ -301,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_lasts_only_while_io_is_paced_by_real_time() {
+    fn a_pause_lasts_only_while_io_is_paced_by_real_time_and_nobody_waits() {
         const HOUR: Duration = Duration::from_hours(1);
         let scheduler = IoScheduler::default();
         scheduler.pause(HOUR);
@@ -312,6 +360,12 @@ mod tests {
         scheduler.note_commit(before + HOUR, StepLimits::new(short, 0));
         scheduler.pause(short);
         assert!(before.elapsed() >= short);
+        let waiter = std::thread::scope(|threads| {
+            threads.spawn(|| scheduler.pause(HOUR));
+            scheduler.waiter()
+        });
+        scheduler.pause(HOUR);
+        drop(waiter);
         std::thread::scope(|threads| {
             threads.spawn(|| scheduler.pause(HOUR));
             scheduler.stop_pacing();

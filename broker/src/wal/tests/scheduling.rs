@@ -92,6 +92,26 @@ proptest! {
 }
 
 #[test]
+fn a_sync_pass_of_many_files_is_spread_out_only_while_it_has_time() {
+    let paused_ms = |files, bytes, is_awaited: bool| {
+        let mut f = paced(1 << 20, 4);
+        let context = Arc::clone(&f.wal.context);
+        let _waiter = is_awaited.then(|| context.scheduler.waiter());
+        fill_files(&mut f, &vec![bytes; files]);
+        begin_sync_pass(&mut f);
+        while next_step(&mut f).is_some() {}
+        f.stepper.run().expect("done");
+        assert!(f.wal.stats().sync_passes > 0);
+        context.scheduler.take_paused_time().as_millis()
+    };
+    assert_eq!(paused_ms(300, 10, false), 300 * 5);
+    assert_eq!(paused_ms(300, 10, true), 0, "somebody waits");
+    assert_eq!(paused_ms(100, 10, false), 0, "few files");
+    assert_eq!(paused_ms(600, 10, false), 0, "few descriptors are left");
+    assert_eq!(paused_ms(300, 6000, false), 0, "the journal fills");
+}
+
+#[test]
 fn a_sync_pass_hurries_as_the_journal_fills_and_ends_at_once_when_it_is_full() {
     let mut f = paced(1 << 20, 1);
     fill_files(&mut f, &[100_000; 4]);
