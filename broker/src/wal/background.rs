@@ -8,6 +8,7 @@ use chronik_base::io::disk::{DiskFile, is_out_of_descriptors};
 
 use super::context::WalContext;
 use super::file::MAX_FILES_SYNCED_SINGLY;
+use super::job_schedule::FEW_FILES;
 use super::journal::ring;
 use super::messages::{BackgroundJob, JobResult, Operation, SyncPass, Urgency};
 use super::scheduler::{IoClass, IoScheduler, Step, Turn};
@@ -85,10 +86,14 @@ fn postpone_without_descriptor<T: Default>(created: io::Result<T>, path: &Path) 
 }
 
 impl SyncPass {
-    /// Pauses before the next step, if the pass has time. Blocks.
+    /// Pauses before the next group of files, if the pass has many of them and enough time. Blocks.
     pub(super) fn spread(&self, context: &WalContext) {
         let is_early = *context.urgency.lock() == Urgency::Early;
-        if is_early && let Some(step) = context.scheduler.step() {
+        if is_early
+            && self.total_files > FEW_FILES
+            && !self.unsynced.has_begun_group()
+            && let Some(step) = context.scheduler.step()
+        {
             let count = step.files.min(self.unsynced.files.len());
             context.scheduler.spread(count, self.total_files);
         }

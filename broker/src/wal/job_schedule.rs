@@ -20,7 +20,7 @@ const FLOODED_EIGHTHS: u64 = 4;
 const LATE_EIGHTHS: u64 = 6;
 
 /// So many files are synced so quickly that a pass needs no pauses, and can free a journal file in time.
-const FEW_FILES: usize = 2 * MAX_FILES_SYNCED_SINGLY;
+pub(super) const FEW_FILES: usize = 2 * MAX_FILES_SYNCED_SINGLY;
 
 /// The kernel writes all dirty pages at once when they are old, or when any process calls `sync`. So
 /// more files than this are written back in smaller parts, which keeps the sum of their dirty pages.
@@ -137,13 +137,12 @@ impl JobSchedule {
             pacing.is_flooded
         };
         let lacks_descriptors = 4 * self.unsynced_files() >= 3 * context.options.open_files;
-        let can_be_spread =
-            (FEW_FILES + 1..context.options.open_files / 2).contains(&self.unsynced_files());
+        let has_spare_descriptors = self.unsynced_files() < context.options.open_files / 2;
         let urgency = if needs_sync_pass || is_flooded || lacks_descriptors {
             Urgency::Immediate
         } else if live_eighths >= LATE_EIGHTHS || ring.is_next_file_late() {
             Urgency::Late
-        } else if live_eighths < DUE_EIGHTHS && can_be_spread {
+        } else if live_eighths < DUE_EIGHTHS && has_spare_descriptors {
             Urgency::Early
         } else {
             Urgency::InTime

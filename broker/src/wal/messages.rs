@@ -73,7 +73,7 @@ pub(super) enum JobResult {
 /// How soon the running sync pass must end, and a new journal file be ready.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Urgency {
-    /// It has many files, and the journal has much room. It takes turns, and pauses between them.
+    /// The journal has much room. It takes turns, and with many files it pauses between them.
     Early,
     /// It takes turns with other background I/O.
     InTime,

@@ -78,7 +78,7 @@ pub use self::file::WalFile;
 use self::messages::{Completion, Operation};
 pub use self::pinned_file::PinnedFile;
 pub use self::recovery::{JournalFinding, check_journal};
-pub(crate) use self::scheduler::{IoClass, IoScheduler, Step};
+pub(crate) use self::scheduler::{IoClass, IoScheduler, Step, Waiter};
 pub use self::stats::{FSYNC_BUCKETS_US, WalStats};
 use self::threads::WalThreads;
 

@@ -75,6 +75,10 @@ impl UnsyncedFiles {
         self.files.is_empty()
     }
 
+    pub(super) fn has_begun_group(&self) -> bool {
+        self.group.is_some()
+    }
+
     /// Does what the turn allows, and removes the files that are durable then.
     pub(super) fn step(&mut self, context: &WalContext, turn: &Turn<'_>) -> Result<(), WalError> {
         let count = turn.step().map_or(MAX_FILES_SYNCED_SINGLY, |it| it.files);

@@ -9,7 +9,7 @@ use super::LogManager;
 use crate::log::checkpoint_policy::{CheckpointLag, SnapshotPolicy};
 use crate::log::error::LogError;
 use crate::log::format::FormatFeature;
-use crate::wal::{IoClass, MAX_FILES_SYNCED_SINGLY};
+use crate::wal::{IoClass, MAX_FILES_SYNCED_SINGLY, Waiter};
 
 /// A log's snapshot, index and directory count as so many files of a step.
 const FILES_PER_LOG: usize = 2;
@@ -48,15 +48,14 @@ impl LogManager {
 
     /// The same with pauses, unless the disk is nearly full.
     pub(super) fn spread_checkpoint(&self) -> Result<(), LogError> {
-        if self
-            .context
-            .wal
-            .has_space_to_spare(SPARE_BYTES_FOR_PAUSES)?
-        {
-            self.write_checkpoint(false)
-        } else {
-            self.checkpoint(false)
-        }
+        self.write_checkpoint(false)
+    }
+
+    /// Prevents pauses if the disk is nearly full.
+    fn waiter_for_space(&self) -> Result<Option<Waiter<'_>>, LogError> {
+        let wal = &self.context.wal;
+        let has_space = wal.has_space_to_spare(SPARE_BYTES_FOR_PAUSES)?;
+        Ok((!has_space).then(|| wal.scheduler().waiter()))
     }
 
     fn write_checkpoint(&self, is_closing: bool) -> Result<(), LogError> {
@@ -74,7 +73,10 @@ impl LogManager {
         if captures.is_empty() && !self.context.checkpoints.current().is_unsaved() {
             return Ok(());
         }
+        let _during_pass = self.waiter_for_space()?;
         self.context.wal.sync_all_with_pauses()?;
+        // The disk may have filled meanwhile.
+        let _during_snapshots = self.waiter_for_space()?;
         let scheduler = self.context.wal.scheduler();
         let total_logs = captures.len();
         let mut captures = captures.into_iter().peekable();

@@ -94,7 +94,7 @@ proptest! {
 #[test]
 fn a_sync_pass_of_many_files_is_spread_out_only_while_it_has_time() {
     let paused_ms = |files, bytes, is_awaited: bool| {
-        let mut f = paced(1 << 20, 4);
+        let mut f = paced(1 << 20, 1);
         let context = Arc::clone(&f.wal.context);
         let _waiter = is_awaited.then(|| context.scheduler.waiter());
         fill_files(&mut f, &vec![bytes; files]);
@@ -105,10 +105,15 @@ fn a_sync_pass_of_many_files_is_spread_out_only_while_it_has_time() {
         context.scheduler.take_paused_time().as_millis()
     };
     assert_eq!(paused_ms(300, 10, false), 300 * 5);
+    assert_eq!(
+        paused_ms(150, 2000, false),
+        150 * 5,
+        "two steps for a group"
+    );
     assert_eq!(paused_ms(300, 10, true), 0, "somebody waits");
     assert_eq!(paused_ms(100, 10, false), 0, "few files");
     assert_eq!(paused_ms(600, 10, false), 0, "few descriptors are left");
-    assert_eq!(paused_ms(300, 6000, false), 0, "the journal fills");
+    assert_eq!(paused_ms(300, 1500, false), 0, "the journal fills");
 }
 
 #[test]
