@@ -17,6 +17,10 @@ const BYTES_PER_GROWN_LOG: u64 = 4 << 10;
 const GROWTH_FACTOR: u64 = 4;
 /// What the logs of a data directory together may have to replay, within the limits for each.
 const REPLAY_BYTES: u64 = 256 << 20;
+/// Many logs may replay more, up to this for each and `MANY_LOGS_REPLAY_BYTES` together. A snapshot
+/// changes its directory, and commits wait while the kernel writes hundreds of those.
+const MANY_LOGS_REPLAY_BYTES_PER_LOG: u64 = 1 << 20;
+const MANY_LOGS_REPLAY_BYTES: u64 = 1 << 30;
 const MIN_REPLAY_BYTES_PER_LOG: u64 = 256 << 10;
 const MAX_REPLAY_BYTES_PER_LOG: u64 = 16 << 20;
 /// A log that grows slowly gets a snapshot after this time, because the idle time of producers
@@ -70,6 +74,7 @@ impl SnapshotPolicy {
         let logs = logs.max(1) as u64;
         Self {
             min_growth_bytes: (REPLAY_BYTES / logs)
+                .max(MANY_LOGS_REPLAY_BYTES_PER_LOG.min(MANY_LOGS_REPLAY_BYTES / logs))
                 .clamp(MIN_REPLAY_BYTES_PER_LOG, MAX_REPLAY_BYTES_PER_LOG),
             remaining_by_age: (logs * elapsed_ms.min(MAX_INTERVAL_MS) / SPREAD_MS)
                 .max(MIN_SNAPSHOTS_BY_AGE),
@@ -125,6 +130,9 @@ mod tests {
             })
         };
         assert!(!is_due(12, 100, 15 << 20) && is_due(12, 100, 16 << 20));
+        assert!(!is_due(128, 100, (2 << 20) - 1) && is_due(128, 100, 2 << 20));
+        assert!(!is_due(1000, 100, 1023 << 10) && is_due(1000, 100, 1 << 20));
+        assert!(!is_due(2048, 100, 511 << 10) && is_due(2048, 100, 512 << 10));
         assert!(!is_due(10_000, 100, 255 << 10) && is_due(10_000, 100, 256 << 10));
         assert!(!is_due(12, 10 << 20, 39 << 20) && is_due(12, 10 << 20, 40 << 20));
     }
