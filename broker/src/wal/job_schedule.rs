@@ -19,7 +19,7 @@ const FLOODED_EIGHTHS: u64 = 4;
 /// From here on a pass no longer waits for turns.
 const LATE_EIGHTHS: u64 = 6;
 
-/// So many files are synced so quickly that a pass needs no pauses, and can free a journal file in time.
+/// A pass of at most this many files is short: it needs no pauses, and frees a journal file in time.
 pub(super) const FEW_FILES: usize = 2 * MAX_FILES_SYNCED_SINGLY;
 
 /// The kernel writes all dirty pages at once when they are old, or when any process calls `sync`. So

@@ -28,11 +28,11 @@ const PACED_TIME: Duration = Duration::from_secs(1);
 /// holds up nothing else.
 const MAX_TURN_TIME: Duration = Duration::from_millis(100);
 
-/// Work on many files that has time pauses for this long for each, so that it is spread out.
+/// The delay per file that spreads out a sync pass or a checkpoint.
 const MAX_PAUSE_PER_FILE: Duration = Duration::from_millis(5);
-/// The limit of all pauses of one such piece of work.
+/// The maximum total delay of one sync pass, or of one checkpoint's snapshots.
 const MAX_PAUSES: Duration = Duration::from_secs(5);
-/// The limit of one pause, in which its thread does no other work either.
+/// The maximum length of a single pause, which blocks the calling thread.
 const MAX_PAUSE: Duration = Duration::from_millis(100);
 
 /// The kinds of background I/O. Writeback goes first, and the others alternate.
@@ -106,7 +106,8 @@ pub(crate) struct IoScheduler {
     paced_turns: AtomicU64,
 }
 
-/// Somebody who waits for a sync pass or a checkpoint. While one exists, background work does not pause.
+/// A guard held by a caller that is blocked on a sync pass or a checkpoint. It disables the pauses
+/// between background steps until it is dropped.
 #[must_use]
 pub(crate) struct Waiter<'a>(&'a IoScheduler);
 
@@ -151,7 +152,7 @@ impl IoScheduler {
         Waiter(self)
     }
 
-    /// Pauses work on `total` files or logs between two steps, of which one has `count` of them. Blocks.
+    /// Pauses for a step that covers `count` of the `total` files or logs of a job. Blocks.
     pub(crate) fn spread(&self, count: usize, total: usize) {
         let each = MAX_PAUSE_PER_FILE.min(MAX_PAUSES / total.max(1) as u32);
         self.pause(MAX_PAUSE.min(each * count as u32));
