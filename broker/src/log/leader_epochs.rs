@@ -91,7 +91,8 @@ impl LeaderEpochCache {
     /// contradicts an older epoch.
     pub fn insert(&mut self, epoch: LeaderEpoch, Range { start, end }: Range<Offset>) {
         let later = self.entries.partition_point(|entry| entry.epoch <= epoch);
-        let overlapping = self.entries[later..].partition_point(|entry| entry.start < end);
+        // Of the later epochs that begin up to the batch's end, only the last keeps any offsets.
+        let overlapping = self.entries[later..].partition_point(|entry| entry.start <= end);
         if overlapping > 0 {
             self.entries.drain(later..later + overlapping - 1);
             self.entries[later].start = end;
@@ -236,6 +237,35 @@ mod tests {
         history.truncate_from_start(Offset::new(65));
         history.insert(LeaderEpoch::new(1), Offset::new(65)..Offset::new(68));
         assert_eq!(history.entries(), cache(&[(1, 65)]).entries());
+    }
+
+    #[test]
+    fn a_repaired_batch_removes_an_epoch_whose_offsets_it_takes() {
+        let mut history = cache(&[(1, 0), (2, 10), (3, 20)]);
+        history.insert(LeaderEpoch::new(1), Offset::new(10)..Offset::new(20));
+        assert_eq!(history, cache(&[(1, 0), (3, 20)]));
+    }
+
+    /// Tries every history of five epochs and five offsets with every batch.
+    #[test]
+    fn epochs_and_offsets_still_grow_after_any_repaired_batch() {
+        let members = |set: u8| (0..5).filter(move |bit| set >> bit & 1 == 1);
+        let pairs = |count: u8| (0..count).flat_map(move |a| (0..count).map(move |b| (a, b)));
+        for (epochs, starts) in pairs(32) {
+            let entries = members(epochs).zip(members(starts).map(i64::from));
+            let before = cache(&entries.collect::<Vec<_>>());
+            for (start, end) in pairs(6).filter(|(start, end)| start < end) {
+                for epoch in (0..5).map(LeaderEpoch::new) {
+                    let offsets = Offset::new(start.into())..Offset::new(end.into());
+                    let mut after = before.clone();
+                    after.insert(epoch, offsets.clone());
+                    assert!(
+                        (after.entries).is_sorted_by(|a, b| a.epoch < b.epoch && a.start < b.start),
+                        "{epoch:?} at {offsets:?} turns {before:?} into {after:?}"
+                    );
+                }
+            }
+        }
     }
 
     #[test]
