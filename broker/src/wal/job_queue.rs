@@ -42,18 +42,17 @@ impl JobQueue {
         if let Some(job) = self.new_files.pop_front() {
             return Some(job);
         }
-        if self.busy_files.is_empty() || !self.can_pass_wait(context) {
-            self.writeback_steps_in_a_row = 0;
-            if self.busy_files.is_empty()
-                && let Some(BackgroundJob::Sync(pass)) = self.passes.front()
-            {
+        if self.busy_files.is_empty() {
+            if let Some(BackgroundJob::Sync(pass)) = self.passes.front() {
                 pass.spread(context);
             }
-            return self.passes.pop_front();
+        } else if self.can_pass_wait(context) {
+            self.writeback_steps_in_a_row += usize::from(!self.passes.is_empty());
+            let files = std::mem::take(&mut self.busy_files);
+            return Some(BackgroundJob::WriteBack(files));
         }
-        self.writeback_steps_in_a_row += usize::from(!self.passes.is_empty());
-        let files = std::mem::take(&mut self.busy_files);
-        Some(BackgroundJob::WriteBack(files))
+        self.writeback_steps_in_a_row = 0;
+        self.passes.pop_front()
     }
 
     fn can_pass_wait(&self, context: &WalContext) -> bool {

@@ -156,7 +156,7 @@ impl LogManager {
             }))?;
         }
         if (may_checkpoint && self.is_checkpoint_due()) || !logs_with_old_segments.is_empty() {
-            self.spread_checkpoint()?;
+            self.spread_checkpoint(false)?;
         }
         for log in logs_with_old_segments {
             log.remove_old_segments()?;

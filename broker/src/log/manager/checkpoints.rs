@@ -43,12 +43,7 @@ impl LogManager {
     /// Writes a checkpoint of all logs, if one has changed. Neither it nor a running one pauses.
     pub(in crate::log) fn checkpoint(&self, is_closing: bool) -> Result<(), LogError> {
         let _waiter = self.context.wal.scheduler().waiter();
-        self.write_checkpoint(is_closing)
-    }
-
-    /// The same with pauses, unless the disk is nearly full.
-    pub(super) fn spread_checkpoint(&self) -> Result<(), LogError> {
-        self.write_checkpoint(false)
+        self.spread_checkpoint(is_closing)
     }
 
     /// Prevents pauses if the disk is nearly full.
@@ -58,7 +53,8 @@ impl LogManager {
         Ok((!has_space).then(|| wal.scheduler().waiter()))
     }
 
-    fn write_checkpoint(&self, is_closing: bool) -> Result<(), LogError> {
+    /// Like `checkpoint`, but it pauses unless somebody waits or the disk is nearly full.
+    pub(super) fn spread_checkpoint(&self, is_closing: bool) -> Result<(), LogError> {
         let mut checkpointed_ms = self.checkpointed_ms.lock();
         let (logs, now_ms) = (self.logs(), self.monotonic_ms());
         let elapsed_ms = checkpointed_ms.map_or(0, |ms| now_ms.saturating_sub(ms));
