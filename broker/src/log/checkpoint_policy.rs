@@ -12,8 +12,8 @@ const APPENDED_BYTES_PER_BYTE: u64 = 16;
 /// The cost of a log with appends: the last block of its segment is synced.
 const BYTES_PER_GROWN_LOG: u64 = 4 << 10;
 
-/// A snapshot is due when its log has grown by so many times its size, and by the log's share of
-/// `REPLAY_BYTES`.
+/// A snapshot is due when its log has grown by so many times its size, and by what it may have to
+/// replay.
 const GROWTH_FACTOR: u64 = 4;
 /// What the logs of a data directory together may have to replay, within the limits for each.
 const REPLAY_BYTES: u64 = 256 << 20;

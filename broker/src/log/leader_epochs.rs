@@ -87,8 +87,8 @@ impl LeaderEpochCache {
     }
 
     /// Records that a repair has brought a batch of `epoch`. The history may have been rebuilt without
-    /// it, or may have the epoch of a later batch for a gap that it was in. Does nothing if it
-    /// contradicts an older epoch.
+    /// it, or may have the epoch of a later batch for a gap that it was in. Later epochs then begin
+    /// after the batch. Its own epoch is not added if it contradicts an older one.
     pub fn insert(&mut self, epoch: LeaderEpoch, Range { start, end }: Range<Offset>) {
         let later = self.entries.partition_point(|entry| entry.epoch <= epoch);
         // Of the later epochs that begin up to the batch's end, only the last keeps any offsets.
@@ -248,7 +248,7 @@ mod tests {
 
     /// Tries every history of five epochs and five offsets with every batch.
     #[test]
-    fn epochs_and_offsets_still_grow_after_any_repaired_batch() {
+    fn any_repaired_batch_keeps_the_order_and_the_later_epochs_behind_it() {
         let members = |set: u8| (0..5).filter(move |bit| set >> bit & 1 == 1);
         let pairs = |count: u8| (0..count).flat_map(move |a| (0..count).map(move |b| (a, b)));
         for (epochs, starts) in pairs(32) {
@@ -259,8 +259,15 @@ mod tests {
                     let offsets = Offset::new(start.into())..Offset::new(end.into());
                     let mut after = before.clone();
                     after.insert(epoch, offsets.clone());
+                    let grows =
+                        (after.entries).is_sorted_by(|a, b| a.epoch < b.epoch && a.start < b.start);
+                    let keeps_later_epochs = (end..6).all(|offset| {
+                        let offset = Offset::new(offset.into());
+                        let known = before.epoch_at(offset);
+                        known <= Some(epoch) || after.epoch_at(offset) == known
+                    });
                     assert!(
-                        (after.entries).is_sorted_by(|a, b| a.epoch < b.epoch && a.start < b.start),
+                        grows && keeps_later_epochs,
                         "{epoch:?} at {offsets:?} turns {before:?} into {after:?}"
                     );
                 }
