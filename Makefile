@@ -10,7 +10,7 @@ CARGO := cargo
 # Property tests draw from this seed, so every run of them is the same. `make test PROPTEST_RNG_SEED=N` tries others.
 export PROPTEST_RNG_SEED ?= 1
 
-.PHONY: help run build test-binary test test-long console-test screenshots sim soak lint check-macos bench figures bench-balance wire-diff avro-diff mirror-test recipes-test minio-test fuzz docs charts package package-test images release release-test release-check advisories e2e e2e-long crds
+.PHONY: help run build test-binary test test-long console-test screenshots sim soak lint check-macos bench figures bench-balance wire-diff avro-diff mirror-test recipes-test minio-test keycloak-test fuzz docs charts package package-test images release release-test release-check advisories e2e e2e-long crds
 
 help: ## this help
 	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 15
@@ -90,6 +90,9 @@ recipes-test: test-binary ## the manual's recipes for Connect, Streams, Spring, 
 
 minio-test: ## backup, expiry and restore on a bucket with Object Lock; needs minio and mc in PATH
 	JOBS=$(JOBS) tests/run process -- --ignored on_minio
+
+keycloak-test: ## groups and the console's sessions with a real Keycloak; needs a JDK and Maven
+	JOBS=$(JOBS) tests/keycloak
 
 docs: ## regenerate the reference pages
 	UPDATE_DOCS=1 $(CARGO) test -j$(JOBS) --workspace --lib docs_

@@ -51,6 +51,8 @@ monitoring:
   # Labels of these objects. Prometheus selects its monitors and rules by labels. That of kube-prometheus-stack expects the label
   # release with the name of its own release.
   labels: {}
+  # Scrapes the sums of each topic instead of a series for each partition. The alerts and the dashboard work with both.
+  sumByTopic: false
 
 resources:
   requests:

@@ -15,6 +15,7 @@ spec:
   podMetricsEndpoints:
     - port: http
       path: /metrics
+      # With many partitions, add `params: {by: [topic]}` for the sums of each topic.
       interval: 15s
       relabelings:
         - sourceLabels: [__meta_kubernetes_pod_label_app_kubernetes_io_instance]

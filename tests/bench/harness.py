@@ -60,16 +60,21 @@ class Cluster:
 
 @contextlib.contextmanager
 def cluster(
-    *settings: str, nodes: int = 1, port: int = PORT, side: Path = CHRONIK, keep_in: Path | None = None
+    *settings: str,
+    nodes: int = 1,
+    port: int = PORT,
+    side: Path = CHRONIK,
+    keep_in: Path | None = None,
+    tls: bool = False,
 ) -> Iterator[Cluster]:
     """Runs brokers. With `keep_in` they stop cleanly, and leave their data in that directory for the next start."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("interrupted"))
     with tempfile.TemporaryDirectory() as temporary:
         folder = keep_in or temporary
-        flags = [word for setting in settings for word in ("--set", setting)]
+        flags = [word for setting in settings for word in ("--set", setting)] + ["--tls"] * tls
         try:
             up = run(side, "up", "--dir", folder, "--nodes", str(nodes), "--base-port", str(port), *flags)
-            bootstrap, pids = (line.split()[1] for line in up.splitlines())
+            bootstrap, pids = (line.split()[1] for line in up.splitlines()[:2])
             yield Cluster(bootstrap, [int(pid) for pid in pids.split(",")])
         finally:
             run(side, "down", "--dir", folder, *([] if keep_in else ["--wipe"]))

@@ -3,6 +3,8 @@
 import socket
 import struct
 import time
+import zlib
+from collections.abc import Iterable
 
 from harness import PORT
 
@@ -27,12 +29,13 @@ def varint(number: int) -> bytes:
     return encoded + bytes([rest])
 
 
-def batch(values: list[bytes]) -> bytes:
+def batch(values: list[bytes], gzip: bool = False) -> bytes:
     """A record batch whose records have no keys and no headers."""
     records = [b"\0\0" + varint(index) + b"\1" + varint(len(it)) + it + b"\0" for index, it in enumerate(values)]
     now = int(time.time() * 1000)
-    checked = struct.pack(">hiqqqhii", 0, len(values) - 1, now, now, -1, -1, -1, len(values))
-    checked += b"".join(varint(len(record)) + record for record in records)
+    checked = struct.pack(">hiqqqhii", int(gzip), len(values) - 1, now, now, -1, -1, -1, len(values))
+    payload = b"".join(varint(len(record)) + record for record in records)
+    checked += zlib.compress(payload, wbits=31) if gzip else payload
     return struct.pack(">qiibI", 0, len(checked) + 9, -1, 2, crc32c(checked)) + checked
 
 
@@ -59,11 +62,23 @@ def fetch_request(topic: str, partitions: int, offset: int, partition_bytes: int
     return topic_request(FETCH, 4, struct.pack(">iiiib", -1, 500, 1, 50 << 20, 0), topic, entries)
 
 
+def produce_request(topic: str, partitions: Iterable[int], records: bytes, acks: int = 1) -> bytes:
+    """With the same batch for each partition."""
+    entries = [struct.pack(">ii", index, len(records)) + records for index in partitions]
+    return topic_request(PRODUCE, 3, struct.pack(">hhi", -1, acks, 30_000), topic, entries)
+
+
+def check_produced(response: bytes | memoryview) -> None:
+    # The last partition's error code is followed by two offsets and the throttle time.
+    error = int.from_bytes(response[-22:-20], "big")
+    assert error == 0, f"the records were refused with error {error}"
+
+
 class Connection:
     """Has one request at a time."""
 
-    def __init__(self) -> None:
-        self.socket = socket.create_connection(("127.0.0.1", PORT), timeout=60)
+    def __init__(self, port: int = PORT) -> None:
+        self.socket = socket.create_connection(("127.0.0.1", port), timeout=60)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.buffer = memoryview(bytearray(MAX_RESPONSE_BYTES))
 
@@ -82,7 +97,4 @@ class Connection:
 
     def produce(self, topic: str, partitions: int, records: bytes) -> None:
         """Appends the same batch to each partition."""
-        entries = [struct.pack(">ii", index, len(records)) + records for index in range(partitions)]
-        response = self.call(topic_request(PRODUCE, 3, struct.pack(">hhi", -1, 1, 30_000), topic, entries))
-        # The last partition's error code is followed by two offsets and the throttle time.
-        assert bytes(response[-22:-20]) == b"\0\0", "the records were refused"
+        check_produced(self.call(produce_request(topic, range(partitions), records)))

@@ -254,6 +254,7 @@ def all_steps(root: Path, cache: Path, lab: str) -> list[Step]:
         Step("avro-diff", "make avro-diff", inputs("tests/schema"), RUST_TESTS),
         *pytest_steps(Step("mirror", "make mirror-test", mirror_inputs, PASSED), MIRROR_GROUPS),
         Step("recipes", "make recipes-test", recipe_inputs, PASSED),
+        Step("keycloak", "make keycloak-test", inputs("tests/tests"), RUST_TESTS),
         *kubernetes_steps(cache, lab),
         *simulation_steps(),
         *fuzz_steps(root, cache),

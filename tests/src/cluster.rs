@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
-use std::ops::{Index, IndexMut};
+use std::ops::{Index, IndexMut, Range};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -53,12 +53,25 @@ impl Cluster {
 
     /// Starts one more node, which finds the cluster by its `seeds`. Returns the new node's id.
     pub fn add_node(&mut self, settings: &[(&str, &str)]) -> usize {
-        let id = self.nodes.len();
-        let node = node_builder(id)
-            .set("seeds", &self.admin_addresses())
-            .set_all(settings);
-        self.nodes.push(node.start());
-        id
+        self.add_nodes(1, settings).start
+    }
+
+    /// Like `add_node`, for several nodes that start at once.
+    pub fn add_nodes(&mut self, count: usize, settings: &[(&str, &str)]) -> Range<usize> {
+        let ids = self.nodes.len()..self.nodes.len() + count;
+        let seeds = self.admin_addresses();
+        for id in ids.clone() {
+            let mut node = node_builder(id)
+                .set("seeds", &seeds)
+                .set_all(settings)
+                .build();
+            node.spawn();
+            self.nodes.push(node);
+        }
+        for id in ids.clone() {
+            self.nodes[id].wait_until_ready();
+        }
+        ids
     }
 
     /// Starts the nodes that are not running, all at once, and waits until they are ready.

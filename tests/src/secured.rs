@@ -8,7 +8,7 @@ use crate::certificates::CertificateAuthority;
 use crate::command::{CommandOutput, run_chronik_with_input};
 use crate::{Cluster, Node, NodeBuilder, wait_until};
 
-const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+pub const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
 /// A temporary directory with the certificate of the nodes, and the properties files of clients.
 #[derive(Debug)]

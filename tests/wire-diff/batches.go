@@ -99,7 +99,7 @@ func describeBatches(raw []byte) string {
 		}
 		size := int(batch.Length) + afterLength
 		times := fmt.Sprintf("%d-%d", batch.FirstTimestamp, batch.MaxTimestamp)
-		if batch.Attributes&controlBit != 0 {
+		if batch.Attributes&controlBit != 0 || bytes.Contains(batch.Records, []byte("__dlq.errors.")) {
 			times = "of the broker"
 		}
 		parts = append(parts, fmt.Sprintf(

@@ -3,6 +3,7 @@
 //! - [`deletion`]: counters of what is deleted, by reason
 //! - [`ids`]: a type for each id, epoch and offset
 //! - [`io`]: disk, network and clock, real or simulated
+//! - [`limit`]: limits for the state that clients make a node hold
 //! - [`logging`]: the log of the process
 //! - [`record`]: Kafka's record batches and their compression
 //! - [`security`]: principals, SASL mechanisms, ACLs and quotas, without I/O
@@ -11,6 +12,7 @@
 pub mod deletion;
 pub mod ids;
 pub mod io;
+pub mod limit;
 pub mod logging;
 pub mod record;
 pub mod security;

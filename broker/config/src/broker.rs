@@ -30,12 +30,40 @@ settings! {
             "Id of this broker. The same as `node_id`.";
         broker_rack: Option<String> = String "broker.rack", None, Any, ReadOnly,
             "Rack (availability zone) of this broker. Replicas of a partition are spread over racks.";
+        chronik_group_memory_bytes: Option<i64> = Long "chronik.group.memory.bytes", None, AtLeast(1), ClusterWide,
+            "[Limit](../operate/limits.md) for the groups, members and offsets that a node coordinates, in bytes. The default is an eighth of its memory. Kafka has no such setting.";
         chronik_health_enable: bool = Boolean "chronik.health.enable", Some("true"), Any, ClusterWide,
             "Whether the controller [degrades](../operate/failures.md#a-degraded-node) a node that slows down applications, and a node that is cut off sends its clients away. Kafka has no such setting.";
+        chronik_max_producer_states: Option<i64> = Long "chronik.max.producer.states", None, AtLeast(1), ClusterWide,
+            "[Limit](../operate/limits.md) for the pairs of a producer and a partition on a node. The default is one for each 4 KiB of its memory. Kafka has no such setting.";
+        chronik_max_replicas: Option<i32> = Int "chronik.max.replicas", None, AtLeast(1), ClusterWide,
+            "[Limit](../operate/limits.md) for the replicas on a node. The default is one for each 20 KiB of its memory. Kafka has no such setting.";
         chronik_mirror_throttled_rate: Option<i64> = Long "chronik.mirror.throttled.rate", None, AtLeast(1), ClusterWide,
             "Rate at which each node copies from the sources of [mirrors](../operate/mirroring.md), in bytes per second. Kafka has no such setting.";
+        chronik_producer_eviction_idle_ms: i32 = Int "chronik.producer.eviction.idle.ms", Some("300000"), AtLeast(1), ClusterWide,
+            "How long a producer must have been idle before a node that is near `chronik.max.producer.states` may [evict](../operate/limits.md#producers) it, in ms. It should be at least the producers' `delivery.timeout.ms`. Kafka has no such setting.";
         chronik_schema_registry_enable: bool = Boolean "chronik.schema.registry.enable", Some("false"), Any, ClusterWide,
             "Whether the nodes run the [schema registry](../use/schema-registry.md), which they serve at `schema_registry_addr`. While it is on, clients can only read the topic `_schemas`. Kafka has no such setting.";
+        chronik_topic_deletion_protection: bool = Boolean "chronik.topic.deletion.protection", Some("false"), Any, ClusterWide,
+            "Whether topics are [protected against deletion](../operate/topic-rules.md#protection-against-deletion) unless they set `chronik.deletion.protection` themselves. Kafka has no such setting.";
+        chronik_topic_rules_exempt: Vec<String> = List "chronik.topic.rules.exempt", Some(""), Any, ClusterWide,
+            "Topics to which the [rules](../operate/topic-rules.md) do not apply. A name may begin or end with `*`. Kafka has no such setting.";
+        chronik_topic_rules_max_partitions: Option<i32> = Int "chronik.topic.rules.max.partitions", None, AtLeast(1), ClusterWide,
+            "[Rule for topics](../operate/topic-rules.md): the most partitions. Kafka has no such setting.";
+        chronik_topic_rules_max_retention_bytes: Option<i64> = Long "chronik.topic.rules.max.retention.bytes", None, AtLeast(1), ClusterWide,
+            "[Rule for topics](../operate/topic-rules.md): the highest `retention.bytes`. It also forbids -1. Kafka has no such setting.";
+        chronik_topic_rules_max_retention_ms: Option<i64> = Long "chronik.topic.rules.max.retention.ms", None, AtLeast(1), ClusterWide,
+            "[Rule for topics](../operate/topic-rules.md): the highest `retention.ms`. It also forbids -1. Kafka has no such setting.";
+        chronik_topic_rules_min_insync_replicas: Option<i32> = Int "chronik.topic.rules.min.insync.replicas", None, AtLeast(1), ClusterWide,
+            "[Rule for topics](../operate/topic-rules.md): the lowest `min.insync.replicas`. A topic also needs as many replicas. Kafka has no such setting.";
+        chronik_topic_rules_min_replicas: Option<i32> = Int "chronik.topic.rules.min.replicas", None, AtLeast(1), ClusterWide,
+            "[Rule for topics](../operate/topic-rules.md): the lowest replication factor. Kafka has no such setting.";
+        chronik_topic_rules_min_retention_bytes: Option<i64> = Long "chronik.topic.rules.min.retention.bytes", None, AtLeast(1), ClusterWide,
+            "[Rule for topics](../operate/topic-rules.md): the lowest `retention.bytes`. Kafka has no such setting.";
+        chronik_topic_rules_min_retention_ms: Option<i64> = Long "chronik.topic.rules.min.retention.ms", None, AtLeast(1), ClusterWide,
+            "[Rule for topics](../operate/topic-rules.md): the lowest `retention.ms`. Kafka has no such setting.";
+        chronik_transaction_memory_bytes: Option<i64> = Long "chronik.transaction.memory.bytes", None, AtLeast(1), ClusterWide,
+            "[Limit](../operate/limits.md) for the transactional ids that a node coordinates, in bytes. The default is a sixteenth of its memory. Kafka has no such setting.";
         compression_gzip_level: i32 = Int "compression.gzip.level", Some("-1"), GzipLevel, ClusterWide,
             "Compression level for gzip: 1 to 9, or -1 for the default level.";
         compression_lz4_level: i32 = Int "compression.lz4.level", Some("9"), Between(1, 17), ClusterWide,
@@ -56,6 +84,10 @@ settings! {
             "Replication factor of topics that are created automatically or without a replication factor.";
         delete_topic_enable: bool = Boolean "delete.topic.enable", Some("true"), Any, ReadOnly,
             "Whether topics can be deleted.";
+        errors_deadletterqueue_auto_create_topics_enable: bool = Boolean "errors.deadletterqueue.auto.create.topics.enable", Some("false"), Any, ClusterWide,
+            "Whether the [dead-letter topic](../use/share-groups.md#dead-letter-queues) of a share group is created when it is first needed.";
+        errors_deadletterqueue_topic_name_prefix: String = String "errors.deadletterqueue.topic.name.prefix", Some("dlq."), Any, ClusterWide,
+            "What the names of dead-letter topics must begin with. Empty allows all names.";
         fetch_max_bytes: i32 = Int "fetch.max.bytes", Some("57671680"), AtLeast(1024), ReadOnly,
             "Maximum size of a fetch response, in bytes.";
         follower_fetch_last_tiered_offset_enable: bool = Boolean "follower.fetch.last.tiered.offset.enable", Some("false"), Any, ClusterWide,
@@ -227,7 +259,7 @@ settings! {
         max_connection_creation_rate: i32 = Int "max.connection.creation.rate", Some("2147483647"), AtLeast(0), ClusterWide,
             "Maximum number of new client connections per second, on all listeners together. Further ones wait in the backlog.";
         max_connections: i32 = Int "max.connections", Some("2147483647"), AtLeast(0), ClusterWide,
-            "Maximum number of client connections.";
+            "Maximum number of client connections. With the default, a node [allows](../operate/limits.md) one for each 48 KiB of its memory.";
         max_connections_per_ip: i32 = Int "max.connections.per.ip", Some("2147483647"), AtLeast(0), ClusterWide,
             "Maximum number of client connections from one IP address.";
         max_connections_per_ip_overrides: String = String "max.connections.per.ip.overrides", Some(""), ConnectionOverrides, ClusterWide,
@@ -471,6 +503,7 @@ impl BrokerConfig {
             i64::from(self.group_max_session_timeout_ms),
         )?;
         ReplicaSelector::from_class_name(self.replica_selector_class.as_deref())?;
+        super::topic_rules::check_rules(self)?;
         check_range(
             "log.cleaner.min.compaction.lag.ms",
             self.log_cleaner_min_compaction_lag_ms,

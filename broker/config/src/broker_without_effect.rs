@@ -35,8 +35,6 @@ pub(super) const WITHOUT_EFFECT: &[ConfigDefinition] = settings_without_effect! 
     Password "delegation.token.secret.key", None, Any, ReadOnly;
     Int "delete.records.purgatory.purge.interval.requests", Some("1"), Any, ReadOnly;
     List "early.start.listeners", None, Any, ReadOnly;
-    Boolean "errors.deadletterqueue.auto.create.topics.enable", Some("false"), Any, ClusterWide;
-    String "errors.deadletterqueue.topic.name.prefix", Some("dlq."), Any, ClusterWide;
     Int "fetch.purgatory.purge.interval.requests", Some("1000"), Any, ReadOnly;
     Int "group.coordinator.append.linger.ms", Some("-1"), AtLeast(-1), ReadOnly;
     Int "group.coordinator.background.threads", Some("2"), AtLeast(1), ReadOnly;

@@ -3,9 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use chronik_core::metadata::topic_names;
+
 use super::{
     CLIENT_METRICS_DEFINITIONS, ConfigDefinition, ConfigLayers, InvalidValue, UpdateMode,
-    dynamic_broker_definition, group_definition, registry, tiering, topic_definition,
+    dynamic_broker_definition, group_definition, registry, tiering, topic_definition, topic_rules,
 };
 
 /// An error in dynamic settings.
@@ -41,6 +43,7 @@ pub fn check_topic(
 ) -> Result<(), CheckError> {
     for (name, value) in overrides {
         require_definition("topic", topic_definition(name), name)?.parse(value)?;
+        topic_rules::check_cluster_knows(layers, name).map_err(CheckError::Contradiction)?;
     }
     let config = layers.topic_config(|name| overrides.get(name).map(String::as_str));
     let (min_lag, max_lag) = (config.min_compaction_lag_ms, config.max_compaction_lag_ms);
@@ -73,12 +76,13 @@ pub fn check_broker(
             }
             UpdateMode::PerBroker | UpdateMode::ClusterWide => definition.parse(value)?,
         };
-    }
-    if overrides.contains_key(registry::ENABLE) {
-        if !is_default {
-            let message = format!("{} can only be set for all brokers", registry::ENABLE);
+        if !is_default && (name == registry::ENABLE || topic_rules::is_of_cluster(name)) {
+            let message = format!("{name} can only be set for all brokers");
             return Err(CheckError::Contradiction(message));
         }
+        topic_rules::check_cluster_knows(layers, name).map_err(CheckError::Contradiction)?;
+    }
+    if overrides.contains_key(registry::ENABLE) {
         registry::check_version(layers.cluster_version()).map_err(CheckError::Contradiction)?;
     }
     let (broker, default_broker) = if is_default {
@@ -118,6 +122,7 @@ pub fn check_group(layers: &ConfigLayers, overrides: &ConfigOverrides) -> Result
     }
     check_assignment_tags(overrides)?;
     let config = layers.group_config(|name| overrides.get(name).map(String::as_str));
+    check_dead_letter_topic_name(&config.errors_deadletterqueue_topic_name)?;
     for (group_type, heartbeat_interval, session_timeout) in [
         (
             "consumer",
@@ -142,6 +147,18 @@ pub fn check_group(layers: &ConfigLayers, overrides: &ConfigOverrides) -> Result
         }
     }
     Ok(())
+}
+
+/// Checks a value of `errors.deadletterqueue.topic.name`. The empty one names no topic.
+pub fn check_dead_letter_topic_name(name: &str) -> Result<(), CheckError> {
+    let reason = match topic_names::check_name(name) {
+        _ if name.starts_with("__") => "the name must not start with '__'".to_owned(),
+        Err(error) if !name.is_empty() => error.to_string(),
+        _ => return Ok(()),
+    };
+    Err(CheckError::Contradiction(format!(
+        "errors.deadletterqueue.topic.name: {reason}"
+    )))
 }
 
 fn check_assignment_tags(overrides: &ConfigOverrides) -> Result<(), CheckError> {
@@ -337,6 +354,10 @@ mod tests {
                 check("streams.rack.aware.assignment.tags", tags).is_ok(),
                 is_valid
             );
+        }
+        for (topic, is_valid) in [("", true), ("other", true), ("__a", false), ("a b", false)] {
+            let checked = check("errors.deadletterqueue.topic.name", topic);
+            assert_eq!(checked.is_ok(), is_valid, "{topic}");
         }
         assert!(matches!(
             check("no.such", "1"),

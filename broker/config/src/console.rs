@@ -29,7 +29,8 @@ pub struct OidcConfig {
     pub client_id: String,
     /// `None` for a public client.
     pub client_secret: Option<String>,
-    pub scope: String,
+    /// `None` asks for what the listener's claims need.
+    pub scope: Option<String>,
     /// Further parameters of the authorization request, as a query.
     pub parameters: Option<String>,
 }
@@ -201,8 +202,8 @@ mod tests {
         assert!(!format!("{config:?}").contains("hush"));
         let oidc = config.oidc.unwrap();
         assert_eq!(
-            (&*oidc.issuer, &*oidc.scope),
-            ("https://id.example", "openid profile")
+            (&*oidc.issuer, oidc.scope.as_deref()),
+            ("https://id.example", None)
         );
         for missing in [
             "console_url",

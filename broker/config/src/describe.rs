@@ -64,7 +64,11 @@ pub fn topic_entries<'a>(
             .collect();
         ConfigEntry::new(definition, value, false, synonyms)
     };
-    topic_definitions().iter().map(entry).collect()
+    // Chronik's own settings are listed only when they are set, because tools copy settings to Kafka.
+    let entries = topic_definitions().iter().map(entry);
+    entries
+        .filter(|it| !it.definition.is_own() || it.source != ConfigSource::Default)
+        .collect()
 }
 
 /// Lists all settings of a new topic for CreateTopics responses (KIP-525). As in Kafka, they differ

@@ -15,6 +15,10 @@ settings! {
             "Time between two heartbeats of a member of a consumer group.";
         consumer_session_timeout_ms: i32 = Int "consumer.session.timeout.ms", Some("45000"), AtLeast(1), ClusterWide,
             "A member of a consumer group is removed after this time without a heartbeat.";
+        errors_deadletterqueue_copy_record_enable: bool = Boolean "errors.deadletterqueue.copy.record.enable", Some("false"), Any, ClusterWide,
+            "Whether a dead letter has the key and the value of its record. Otherwise it has only headers that name the record.";
+        errors_deadletterqueue_topic_name: String = String "errors.deadletterqueue.topic.name", Some(""), Any, ClusterWide,
+            "The [dead-letter topic](../use/share-groups.md#dead-letter-queues) of a share group. Empty means none.";
         share_assignment_interval_ms: i32 = Int "share.assignment.interval.ms", Some("1000"), AtLeast(0), ClusterWide,
             "Minimum time between two assignments of a share group.";
         share_auto_offset_reset: String = String "share.auto.offset.reset", Some("latest"), ShareOffsetReset, ClusterWide,
@@ -50,13 +54,7 @@ settings! {
     }
 }
 
-const WITHOUT_EFFECT: &[ConfigDefinition] = settings_without_effect! {
-    Boolean "errors.deadletterqueue.copy.record.enable", Some("false"), Any, ClusterWide;
-    String "errors.deadletterqueue.topic.name", Some(""), Any, ClusterWide;
-};
-
-static ALL: LazyLock<Vec<ConfigDefinition>> =
-    LazyLock::new(|| sorted(&[WITH_EFFECT, WITHOUT_EFFECT]));
+static ALL: LazyLock<Vec<ConfigDefinition>> = LazyLock::new(|| sorted(&[WITH_EFFECT]));
 
 /// All group settings, sorted by name.
 pub fn group_definitions() -> &'static [ConfigDefinition] {

@@ -122,6 +122,22 @@ impl ConfigLayers {
         }
     }
 
+    /// Returns the layers before and after a dynamic layer is replaced. With `is_default` it is that of
+    /// all brokers, and this broker's own values are left out.
+    pub(super) fn before_and_after(
+        &self,
+        overrides: &BTreeMap<String, String>,
+        is_default: bool,
+    ) -> (Self, Self) {
+        let default = self.dynamic_default.clone();
+        if is_default {
+            let with_default = |values| self.with_dynamic(BTreeMap::new(), values);
+            (with_default(default), with_default(overrides.clone()))
+        } else {
+            (self.clone(), self.with_dynamic(overrides.clone(), default))
+        }
+    }
+
     /// Whether the broker has an object store.
     pub(super) fn has_store(&self) -> bool {
         self.has_store

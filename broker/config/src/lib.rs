@@ -10,7 +10,8 @@
 //! `listeners` describes the ports for clients, with `security_settings` and `tls`. `check`
 //! validates dynamic changes, and `describe` lists settings with their sources, both for the admin
 //! APIs. `pools` computes the sizes of all pools of threads and memory. `remote` describes the object
-//! store, and `tiering` has the rules for the settings of tiered topics.
+//! store, and `tiering` has the rules for the settings of tiered topics. `topic_rules` has those that
+//! administrators set for all topics.
 
 mod broker;
 mod broker_without_effect;
@@ -42,6 +43,7 @@ mod tiering;
 mod tls;
 mod topic;
 mod topic_defaults;
+pub mod topic_rules;
 mod value;
 
 pub use broker::{
@@ -62,7 +64,9 @@ pub use load::{canonical_name, check_file, load, load_on, load_store, node_id_in
 pub use machine::{DirContent, Machine};
 pub use node::{HostPort, NODE_SETTINGS, NodeConfig, NodeSetting};
 pub use offset_reset::OffsetReset;
-pub use pools::{COORDINATOR_LOAD_BYTES, MAX_BLOCKING_THREADS, PoolSettings, PoolSizes, Resources};
+pub use pools::{
+    COORDINATOR_LOAD_BYTES, MAX_BLOCKING_THREADS, PoolSettings, PoolSizes, Resources, StateLimits,
+};
 pub use registry::RegistryConfig;
 pub use remote::{
     BackupChoice, BackupConfig, CloudConfig, CloudCredentials, CloudService, RemoteConfig,

@@ -77,6 +77,8 @@ impl BrokerConfig {
             is_internal_topic: topic_names::is_internal,
             cleaner_io_bytes_per_second: (limit < u64::MAX as f64).then_some(limit.max(1.0) as u64),
             producer_id_expiration_ms: self.producer_id_expiration_ms as u64,
+            max_producer_states: pools.limits.producer_states,
+            producer_eviction_idle_ms: self.chronik_producer_eviction_idle_ms as u64,
         }
     }
 }

@@ -265,8 +265,9 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
     },
     NodeSetting {
         name: "console_oidc_scope",
-        default: "openid profile",
-        documentation: "Scopes that the console asks the OpenID provider for, separated by spaces.",
+        default: "",
+        documentation: "Scopes that the console asks the OpenID provider for, separated by spaces. By default \
+                        `openid profile`, with `email` and `groups` if the listener needs such a claim.",
         synonyms: &[],
     },
     NodeSetting {
@@ -413,7 +414,7 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
     NodeSetting {
         name: "super.users",
         default: "",
-        documentation: "Principals that the authorizer allows everything, `User:NAME;…`.",
+        documentation: "Principals that the authorizer allows everything, `User:NAME;Group:NAME;…`.",
         synonyms: &[],
     },
     NodeSetting {
@@ -624,9 +625,10 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
     NodeSetting {
         name: "chronik.response.memory.bytes",
         default: "",
-        documentation: "Memory for the records in Fetch and ShareFetch responses that are not sent yet, in bytes, at \
-                        least 8 MiB. When it runs low, responses get shorter. Records that are sent from their files \
-                        take none of it. The default follows the machine, from 8 to 512 MiB.",
+        documentation: "Memory for the records in Fetch and ShareFetch responses that are not sent yet, and for long \
+                        responses of Metadata and DescribeConfigs, in bytes, at least 8 MiB. When it runs low, fetches \
+                        get fewer records. Records that are sent from their files take none of it. The \
+                        default follows the machine, from 8 to 512 MiB.",
         synonyms: &[],
     },
     NodeSetting {

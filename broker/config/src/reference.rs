@@ -92,7 +92,6 @@ pub fn markdown() -> String {
     for (resource_type, definitions) in [
         ("Brokers", broker_definitions()),
         ("Topics", topic_definitions()),
-        ("Groups", group_definitions()),
         ("Client metrics", CLIENT_METRICS_DEFINITIONS),
     ] {
         let names: Vec<String> = definitions

@@ -1,6 +1,7 @@
 //! The SASL settings of a listener. Settings that promise a protection that Chronik does not have
 //! are refused.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -228,9 +229,31 @@ fn token_rules(settings: SecuritySettings) -> Result<JwtRules, String> {
     Ok(JwtRules {
         issuer,
         audiences,
+        audience_claim: settings.chronik_sasl_oauthbearer_audience_claim_name,
         subject_claim: settings.sasl_oauthbearer_sub_claim_name,
+        groups_claim: settings.chronik_sasl_oauthbearer_groups_claim_name,
+        required_claims: required_claims(&settings.chronik_sasl_oauthbearer_required_claims)?,
         clock_skew_ms: i64::from(settings.sasl_oauthbearer_clock_skew_seconds) * 1000,
     })
+}
+
+fn required_claims(pairs: &[String]) -> Result<BTreeMap<String, Vec<String>>, String> {
+    let mut claims = BTreeMap::<String, Vec<String>>::new();
+    for pair in pairs {
+        let parts = pair
+            .split_once('=')
+            .map(|(name, value)| (name.trim(), value.trim()));
+        let Some((name, value)) = parts.filter(|it| !it.0.is_empty() && !it.1.is_empty()) else {
+            return Err(format!(
+                "chronik.sasl.oauthbearer.required.claims has {pair:?}, which is not NAME=VALUE"
+            ));
+        };
+        claims
+            .entry(name.to_owned())
+            .or_default()
+            .push(value.to_owned());
+    }
+    Ok(claims)
 }
 
 impl JwksConfig {
@@ -383,6 +406,29 @@ mod tests {
     }
 
     #[test]
+    fn the_claims_are_set_for_all_listeners_or_by_the_variables_of_one() {
+        let variable = "CHRONIK_LISTENER_NAME_SASL_PLAINTEXT_OAUTHBEARER_CHRONIK_SASL_OAUTHBEARER_GROUPS_CLAIM_NAME";
+        let given = [
+            ("listeners", "SASL_PLAINTEXT://127.0.0.1:0"),
+            ("chronik.sasl.oauthbearer.audience.claim.name", "client_id"),
+            (
+                "chronik.sasl.oauthbearer.required.claims",
+                "hd=a, t = x=y,hd=b",
+            ),
+        ];
+        let owned = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
+        let given = given.into_iter().chain(OAUTH).map(owned);
+        let config = load(None, [owned((variable, "roles"))], given).unwrap();
+        let rules = &config.listeners[0].sasl.as_ref().unwrap().token_rules;
+        assert_eq!(rules.audience_claim.as_deref(), Some("client_id"));
+        assert_eq!(rules.groups_claim.as_deref(), Some("roles"));
+        assert_eq!(
+            format!("{:?}", rules.required_claims),
+            r#"{"hd": ["a", "b"], "t": ["x=y"]}"#
+        );
+    }
+
+    #[test]
     fn a_file_url_has_one_slash_or_three() {
         for url in ["file:/a/keys.json", "file:///a/keys.json"] {
             let jwks = read(&[(JWKS_URL, url)]).unwrap().jwks.unwrap();
@@ -443,6 +489,16 @@ mod tests {
                 "cannot load",
             ),
             ("sasl.login.class", "com.example.Login", "cannot load"),
+            (
+                "chronik.sasl.oauthbearer.required.claims",
+                "hd",
+                "not NAME=VALUE",
+            ),
+            (
+                "chronik.sasl.oauthbearer.required.claims",
+                "hd=",
+                "not NAME=VALUE",
+            ),
             (JWKS_URL, "", "never accepts unsigned tokens"),
             (JWKS_URL, "localhost/keys", "must be https://"),
             (JWKS_URL, "file://keys.json", "must be https://"),

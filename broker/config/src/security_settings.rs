@@ -12,6 +12,12 @@ use super::definition::{ConfigDefinition, settings};
 settings! {
     /// The effective settings of a listener, or of one of its SASL mechanisms.
     SecuritySettings, WITH_EFFECT {
+        chronik_sasl_oauthbearer_audience_claim_name: Option<String> = String "chronik.sasl.oauthbearer.audience.claim.name", None, Any, ReadOnly,
+            "A claim that may name the audience instead of `aud`, such as `client_id` for Amazon Cognito.";
+        chronik_sasl_oauthbearer_groups_claim_name: Option<String> = String "chronik.sasl.oauthbearer.groups.claim.name", None, Any, ReadOnly,
+            "The claim of a token with the user's [groups](../secure/authorization.md#groups-of-users), whose ACLs then apply. Dots lead into objects: `realm_access.roles`.";
+        chronik_sasl_oauthbearer_required_claims: Vec<String> = List "chronik.sasl.oauthbearer.required.claims", Some(""), Any, ReadOnly,
+            "Claims that a token must have, as `NAME=VALUE`, such as `hd=example.com`. Several values of one claim are alternatives.";
         connection_failed_authentication_delay_ms: i32 = Int "connection.failed.authentication.delay.ms", Some("100"), AtLeast(0), ReadOnly,
             "Time until a failed login is answered and its connection is closed, in ms.";
         connections_max_reauth_ms: i64 = Long "connections.max.reauth.ms", Some("0"), Any, ReadOnly,

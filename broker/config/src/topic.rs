@@ -1,4 +1,5 @@
-//! The definitions of topic settings. Names, types and defaults are Kafka's.
+//! The definitions of topic settings. Names, types and defaults are Kafka's, except for the names that
+//! begin with `chronik.`.
 
 use std::sync::LazyLock;
 
@@ -11,6 +12,8 @@ const MIN_SEGMENT_BYTES: i32 = 1 << 20;
 settings! {
     /// The effective settings of a topic.
     TopicConfig, WITH_EFFECT {
+        chronik_deletion_protection: bool = Boolean "chronik.deletion.protection", Some("false"), Any, ClusterWide,
+            "Whether the topic is [protected against deletion](../operate/topic-rules.md#protection-against-deletion). Kafka has no such setting.";
         cleanup_policy: Vec<String> = List "cleanup.policy", Some("delete"), OneOf(&["compact", "delete"]), ClusterWide,
             "What happens to old segments: `delete`, `compact` or both.";
         compression_gzip_level: i32 = Int "compression.gzip.level", Some("-1"), GzipLevel, ClusterWide,
@@ -23,6 +26,8 @@ settings! {
             "Compression level for zstd: -131072 to 22.";
         delete_retention_ms: i64 = Long "delete.retention.ms", Some("86400000"), AtLeast(0), ClusterWide,
             "Time for which tombstones are kept in a compacted topic, in ms.";
+        errors_deadletterqueue_group_enable: bool = Boolean "errors.deadletterqueue.group.enable", Some("false"), Any, ClusterWide,
+            "Whether share groups may use the topic as their [dead-letter topic](../use/share-groups.md#dead-letter-queues).";
         file_delete_delay_ms: i64 = Long "file.delete.delay.ms", Some("60000"), AtLeast(0), ClusterWide,
             "Time between the deletion of a segment and the removal of its file, in ms.";
         follower_replication_throttled_replicas: Vec<String> = List "follower.replication.throttled.replicas", Some(""), ThrottledReplicas, ClusterWide,
@@ -74,7 +79,6 @@ settings! {
 
 /// Topic settings of Apache Kafka 4.4 that have no effect in Chronik.
 const WITHOUT_EFFECT: &[ConfigDefinition] = settings_without_effect! {
-    Boolean "errors.deadletterqueue.group.enable", Some("false"), Any, ClusterWide;
     Long "flush.messages", Some("9223372036854775807"), AtLeast(1), ClusterWide;
     Long "flush.ms", Some("9223372036854775807"), AtLeast(0), ClusterWide;
     Int "max.decompressed.message.bytes", Some("2147483639"), Between(1, 2_147_483_639), ClusterWide;
@@ -101,6 +105,7 @@ pub fn topic_definition(name: &str) -> Option<&'static ConfigDefinition> {
 /// Returns the broker setting that applies to a topic without a value of its own.
 pub fn broker_synonym(name: &str) -> Option<&'static str> {
     Some(match name {
+        "chronik.deletion.protection" => "chronik.topic.deletion.protection",
         "cleanup.policy" => "log.cleanup.policy",
         "compression.gzip.level" => "compression.gzip.level",
         "compression.lz4.level" => "compression.lz4.level",

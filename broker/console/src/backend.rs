@@ -5,9 +5,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_base::security::Principal;
 use chronik_base::security::acl::AclOperation;
 use chronik_base::security::authorizer::Resource;
+use chronik_base::security::{Groups, Identity, Principal};
 use chronik_client::NetworkClient;
 use chronik_client::schema_registry::{RegistryClient, SchemaText};
 use futures::future::BoxFuture;
@@ -19,8 +19,18 @@ use crate::facts::{Answer, Forbidden, Query};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Caller {
     pub principal: Principal,
+    pub groups: Groups,
     /// The address of the browser.
     pub address: IpAddr,
+}
+
+impl Caller {
+    pub fn identity(&self) -> Identity {
+        Identity {
+            principal: self.principal.clone(),
+            groups: self.groups.clone(),
+        }
+    }
 }
 
 /// What every page may show about the node that serves it.
@@ -169,7 +179,7 @@ pub trait Backend: Send + Sync + 'static {
         &self,
         credentials: Credentials,
         address: IpAddr,
-    ) -> BoxFuture<'_, Result<Principal, LoginError>>;
+    ) -> BoxFuture<'_, Result<Identity, LoginError>>;
 
     /// Checks credentials, and opens a session.
     fn open_session(
@@ -188,8 +198,8 @@ pub trait Backend: Send + Sync + 'static {
         address: IpAddr,
     ) -> BoxFuture<'a, Result<SessionTicket, LoginError>>;
 
-    /// The principal of a session, which any node may have opened.
-    fn find_session<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<Principal, LoginError>>;
+    /// The user of a session, which any node may have opened. This may refresh the session.
+    fn find_session<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<Identity, LoginError>>;
 
     /// Ends a session. Fails with the reason if the node that has it can't be reached.
     fn end_session<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<(), String>>;

@@ -73,6 +73,11 @@ impl Viewer {
         &self.caller.principal
     }
 
+    /// The person's own principal, and then those of the groups.
+    pub fn principals(&self) -> impl Iterator<Item = &Principal> {
+        std::iter::once(self.principal()).chain(self.caller.groups.as_slice())
+    }
+
     /// Whether the ACLs allow an operation, to disable buttons. It costs no request.
     pub fn allows(&self, operation: AclOperation, resource: Resource<'_>) -> bool {
         self.backend.allows(&self.caller, operation, resource)

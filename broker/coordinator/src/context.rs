@@ -5,8 +5,9 @@ use std::sync::Arc;
 use chronik_base::ids::{NodeId, PartitionIndex};
 use chronik_base::io::clock::Clock;
 use chronik_base::io::rng::Rng;
-use chronik_config::Settings;
-use chronik_core::metadata::MetadataPlane;
+use chronik_base::limit::{Limit, LimitKind};
+use chronik_config::{Settings, StateLimits};
+use chronik_core::metadata::{Image, MetadataPlane};
 use chronik_core::stream::ReplicaManager;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -33,6 +34,24 @@ pub struct CoordinatorContext {
 }
 
 impl CoordinatorContext {
+    /// A limit that follows its setting.
+    pub(super) fn limit(&self, kind: LimitKind, max: fn(&StateLimits) -> u64) -> Arc<Limit> {
+        let limit = Limit::new(kind);
+        let mut images = self.metadata.subscribe();
+        let (settings, followed) = (Arc::clone(&self.settings), Arc::clone(&limit));
+        let apply = move |image: Arc<Image>| {
+            followed.set_max(max(&settings.pool_sizes(&image).limits));
+        };
+        apply(images.borrow_and_update().clone());
+        self.tasks.spawn(async move {
+            while images.changed().await.is_ok() {
+                let image = images.borrow_and_update().clone();
+                apply(image);
+            }
+        });
+        limit
+    }
+
     /// The same context, but its tasks run on `transaction_runtimes`.
     pub(super) fn for_transactions(&self) -> Self {
         let mut context = self.clone();

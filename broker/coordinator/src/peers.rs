@@ -117,14 +117,14 @@ impl Peers {
     }
 }
 
-pub(super) fn encode_partition(id: &TopicPartition) -> proto::Partition {
+pub fn encode_partition(id: &TopicPartition) -> proto::Partition {
     proto::Partition {
         topic_id: Bytes::copy_from_slice(&id.topic.to_bytes()),
         index: id.partition.get(),
     }
 }
 
-pub(super) fn decode_partition(partition: &proto::Partition) -> Option<TopicPartition> {
+pub fn decode_partition(partition: &proto::Partition) -> Option<TopicPartition> {
     Some(TopicPartition {
         topic: TopicId::from_bytes(partition.topic_id[..].try_into().ok()?)?,
         partition: partition.index.try_into().ok()?,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use chronik_base::ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use chronik_base::io::rate_limited_log::RateLimitedLog;
+use chronik_base::limit::Client;
 use chronik_protocol::ErrorCode;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::time::timeout;
@@ -62,10 +63,13 @@ impl ShareGroups {
         self: &Arc<Self>,
         group: Arc<str>,
         request: ShareHeartbeatRequest,
+        client: Client,
     ) -> Result<ShareHeartbeatResponse, GroupError> {
-        let mut response = self
-            .request(&group, |reply| ShareGroupRequest::Heartbeat(request, reply))
-            .await?;
+        let request = |reply| {
+            let heartbeat = ShareGroupRequest::Heartbeat(request, reply);
+            GroupRequest::Share(Arc::clone(&group), heartbeat).limited(client)
+        };
+        let mut response = self.groups.request_with_timeout(&group, request).await??;
         if let Some(change) = response.state_change.take() {
             let groups = Arc::clone(self);
             self.context.tasks.spawn(async move {

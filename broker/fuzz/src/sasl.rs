@@ -97,11 +97,13 @@ pub fn jwt(data: &[u8]) {
     let rules = JwtRules {
         issuer: Some("i".to_owned()),
         audiences: vec!["a".to_owned()],
+        groups_claim: Some("g.h".to_owned()),
         clock_skew_ms: 30_000,
         ..JwtRules::default()
     };
     if let Ok(jwt) = Jwt::verify(&token, &SIGNER.1) {
         assert_ne!(jwt.subject(&rules), Ok(""));
+        assert!(jwt.groups(&rules).unwrap_or_default().bytes() < 32 << 10);
         assert_ne!(jwt.check_claims(&rules, 1_000_000), Ok(0));
     }
 }

@@ -44,7 +44,9 @@ pub mod testing;
 mod tests;
 pub mod throttling;
 
-pub use self::authentication::{ProviderTokens, WebAuthenticator, WebLogin, WebLoginError};
+pub use self::authentication::{
+    Grant, ProviderTokens, SignedToken, WebAuthenticator, WebLogin, WebLoginError,
+};
 pub use self::authorization::Requester;
 pub use self::broker::Broker;
 pub use self::network::serve;

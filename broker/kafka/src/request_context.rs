@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use chronik_base::limit::Client;
 use chronik_protocol::StrBytes;
 
 use crate::Broker;
@@ -10,6 +11,7 @@ use crate::session::Session;
 use crate::throttling::RequestThrottle;
 
 /// What a handler needs to know beside the body of the request.
+#[derive(Clone)]
 pub struct RequestContext {
     /// This node.
     pub broker: Arc<Broker>,
@@ -24,4 +26,15 @@ pub struct RequestContext {
     pub session: Arc<Session>,
     /// The quotas of the client.
     pub throttle: RequestThrottle,
+}
+
+impl RequestContext {
+    /// The sender of the request, as limits know it.
+    pub(crate) fn client(&self) -> Client {
+        Client {
+            principal: self.session.principal.clone(),
+            address: self.session.peer.ip().to_canonical(),
+            id: self.client_id.as_str().into(),
+        }
+    }
 }

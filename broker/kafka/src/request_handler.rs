@@ -14,6 +14,9 @@ use crate::api_spec::ApiSpec;
 use crate::diagnostics::Diagnostics;
 use crate::session::Session;
 
+/// How long a connection or a handler may work before it yields to the others on its thread.
+pub(crate) const TURN: Duration = Duration::from_millis(1);
+
 /// A request whose header has been decoded.
 #[derive(Debug)]
 pub struct ApiRequest {
@@ -57,7 +60,7 @@ pub enum StartedRequest<P> {
     Pipelined(P),
     /// The request becomes `Pipelined` once it has taken effect. The next request starts after
     /// that. The request is completed even if the client disconnects. Used by Produce when the WAL
-    /// is full or when a batch takes long to decompress.
+    /// is full, or when the batches take long to decompress.
     Deferred(BoxFuture<'static, P>),
     /// The request starts after all earlier requests have been answered, and the next request
     /// starts after this one has been answered, as in Kafka. The request is completed even if the

@@ -33,6 +33,7 @@ impl TestController {
 
     pub(crate) fn client(&self) -> ControllerClient<'_> {
         ControllerClient {
+            request: None,
             metadata: &*self.metadata,
             settings: &self.settings,
             throttle: None,

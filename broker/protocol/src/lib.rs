@@ -6,6 +6,7 @@ pub mod fetch;
 pub mod fields;
 pub mod flexible;
 mod header;
+pub mod memory_pool;
 pub mod produce;
 mod response_body;
 pub mod response_memory;

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use bytes::Bytes;
-use chronik_base::security::Principal;
+use chronik_base::security::{Groups, Principal};
 use serde_json::Value;
 
 /// Room for the largest schema as a JSON string, and for its references.
@@ -14,6 +14,7 @@ pub(crate) const MAX_RESPONSE_BYTES: usize = 32 << 20;
 #[derive(Debug, Clone)]
 pub struct Caller {
     pub principal: Principal,
+    pub groups: Groups,
     pub address: IpAddr,
 }
 

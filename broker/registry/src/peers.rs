@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 
 use chronik_base::ids::NodeId;
 use chronik_base::io::propagate_panic;
+use chronik_base::security::Groups;
 use chronik_coordinator::peers::Peers;
 use tokio::runtime::Handle;
 use tokio::sync::{OnceCell, oneshot};
@@ -26,6 +27,7 @@ pub(crate) mod proto {
 pub(crate) async fn forward(peers: &Peers, leader: NodeId, request: &Request) -> Result<Response> {
     let message = ForwardRequest {
         principal: request.caller.principal.to_string(),
+        groups: request.caller.groups.names(),
         address: request.caller.address.to_string(),
         method: request.method.clone(),
         target: request.target.clone(),
@@ -97,14 +99,21 @@ impl RegistryPeers for RegistryService {
         request: tonic::Request<ForwardRequest>,
     ) -> std::result::Result<tonic::Response<ForwardResponse>, Status> {
         let message = request.into_inner();
-        let (Ok(principal), Ok(address)) = (message.principal.parse(), message.address.parse())
-        else {
+        let (Ok(principal), Ok(groups), Ok(address)) = (
+            message.principal.parse(),
+            Groups::new(&message.groups),
+            message.address.parse(),
+        ) else {
             return Err(Status::invalid_argument(
-                "the principal or the address is invalid",
+                "the principal, the groups or the address are invalid",
             ));
         };
         let request = Request {
-            caller: Caller { principal, address },
+            caller: Caller {
+                principal,
+                groups,
+                address,
+            },
             method: message.method,
             target: message.target,
             body: message.body,

@@ -17,7 +17,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "http",
-        "node latest_offsets kafka mirror coordinator admin clock client remote logging stream raft log wal metadata security deletion io ids",
+        "node latest_offsets kafka mirror coordinator admin clock client remote logging stream raft log wal metadata security deletion limit io ids",
     ),
     (
         "node",
@@ -37,7 +37,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("schema", ""),
     (
         "kafka",
-        "coordinator remote config stream log wal metadata security protocol record io ids",
+        "coordinator remote config stream log wal metadata security protocol record limit io ids",
     ),
     (
         "mirror",
@@ -50,7 +50,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("clock", "metadata io ids"),
     (
         "coordinator",
-        "config stream log metadata protocol record deletion io ids",
+        "config stream log metadata protocol record deletion limit io ids",
     ),
     ("client", "security protocol record io ids"),
     (
@@ -65,9 +65,10 @@ const LAYERS: &[(&str, &str)] = &[
     ("logging", "io"),
     ("stream", "log wal metadata record io ids timeouts"),
     ("raft", "metadata io ids timeouts"),
-    ("log", "wal record deletion io ids"),
+    ("log", "wal record deletion limit io ids"),
     ("wal", "io"),
     ("metadata", "security ids timeouts"),
+    ("limit", "security io"),
     ("security", ""),
     ("protocol", "record io ids"),
     ("record", "ids"),

@@ -153,6 +153,10 @@ pub struct LogManagerOptions {
     pub cleaner_io_bytes_per_second: Option<u64>,
     /// `producer.id.expiration.ms`.
     pub producer_id_expiration_ms: u64,
+    /// `chronik.max.producer.states`, for the logs of all data directories.
+    pub max_producer_states: u64,
+    /// `chronik.producer.eviction.idle.ms`.
+    pub producer_eviction_idle_ms: u64,
 }
 
 impl Default for LogConfig {

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use chronik_base::io::clock::Clock;
 use chronik_base::io::disk::Disk;
+use chronik_base::limit::Limit;
 use parking_lot::Mutex;
 
 use super::broker_topic_stats::BrokerTopicStats;
@@ -61,6 +62,11 @@ pub(super) struct DelayedDeletion {
 impl LogContext {
     pub(super) fn monotonic_ms(&self) -> i64 {
         self.clock.monotonic().as_millis() as i64
+    }
+
+    /// The limit for the producers of all logs of the node.
+    pub(super) fn producer_limit(&self) -> &Arc<Limit> {
+        &self.status.node.producer_limit
     }
 
     pub(super) fn remote_policy(&self) -> RemotePolicy {

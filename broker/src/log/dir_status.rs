@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use chronik_base::limit::{Limit, LimitKind};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -12,8 +13,9 @@ use super::digest::DigestQueue;
 use super::health::DamagedLogs;
 
 /// What all data directories of a node share.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub struct NodeLogState {
+    pub(super) producer_limit: Arc<Limit>,
     pub(super) counters: Arc<LogCounters>,
     pub(super) topic_stats: Arc<BrokerTopicStats>,
     pub(super) remote_policy: Arc<Mutex<RemotePolicy>>,
@@ -21,6 +23,20 @@ pub struct NodeLogState {
     pub(super) digests: Arc<DigestQueue>,
     /// Sent when a directory changes its state, or a move may begin.
     pub(super) changes: watch::Sender<()>,
+}
+
+impl Default for NodeLogState {
+    fn default() -> Self {
+        Self {
+            producer_limit: Limit::new(LimitKind::ProducerStates),
+            counters: Arc::default(),
+            topic_stats: Arc::default(),
+            remote_policy: Arc::default(),
+            damaged_logs: Arc::default(),
+            digests: Arc::default(),
+            changes: watch::Sender::default(),
+        }
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -115,6 +131,8 @@ pub struct LogCounters {
     /// Bytes that repairs have copied from other replicas.
     pub repair_bytes: AtomicU64,
     pub scrubbed_bytes: AtomicU64,
+    /// Producers that were removed from a log before their expiry.
+    pub producers_evicted: AtomicU64,
 }
 
 impl LogCounters {

@@ -43,6 +43,8 @@ pub enum Capability {
     SignsOfLife,
     TopicRestore,
 
+    /// Share groups have dead-letter queues, and their state has records that wait for one.
+    DeadLetterQueues,
     /// The metadata marks nodes as degraded.
     DegradedNodes,
     /// No node is left whose followers apply retention themselves.
@@ -51,6 +53,8 @@ pub enum Capability {
     QuorumRecovery,
     /// The metadata has the highest schema id, so that no loss in `_schemas` takes it along.
     ReservedSchemaIds,
+    /// All nodes enforce the rules for topics, and the protection against deletion.
+    TopicRules,
 }
 
 impl Capability {
@@ -76,10 +80,12 @@ impl Capability {
             | Self::SchemaRegistry
             | Self::SignsOfLife
             | Self::TopicRestore => ClusterVersion::INTEGRITY,
-            Self::DegradedNodes
+            Self::DeadLetterQueues
+            | Self::DegradedNodes
             | Self::LeaderRetention
             | Self::QuorumRecovery
-            | Self::ReservedSchemaIds => ClusterVersion::SELF_HEALING,
+            | Self::ReservedSchemaIds
+            | Self::TopicRules => ClusterVersion::SELF_HEALING,
         }
     }
 }

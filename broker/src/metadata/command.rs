@@ -269,6 +269,11 @@ pub enum Command {
     },
     /// Notes that the schema registry may have given out all ids up to this one.
     ReserveSchemaIds(i32),
+    /// Publishes how many replicas a node can hold.
+    SetReplicaLimit {
+        node: NodeId,
+        max: u32,
+    },
     /// Gives the operator lease to `holder`. Returns the lease's epoch.
     AcquireOperatorLease {
         /// The holder's name, for display only.
@@ -361,9 +366,10 @@ impl Command {
                     },
                 ..
             }) => ClusterVersion::INTEGRITY,
-            Self::ReserveSchemaIds(_) | Self::DegradeNode { .. } | Self::EndDegradation { .. } => {
-                ClusterVersion::SELF_HEALING
-            }
+            Self::ReserveSchemaIds(_)
+            | Self::SetReplicaLimit { .. }
+            | Self::DegradeNode { .. }
+            | Self::EndDegradation { .. } => ClusterVersion::SELF_HEALING,
             Self::UpdateFeatures(_) => ClusterVersion::COORDINATORS,
             Self::CommitRemoteLogs(commits) if commits.iter().any(RemoteCommit::names_pack) => {
                 ClusterVersion::INTEGRITY

@@ -11,7 +11,7 @@ pub enum Feature {
     Transaction,
     /// Level 1 enables consumer groups (KIP-848).
     Group,
-    /// Level 1 enables share groups (KIP-932).
+    /// Level 1 enables share groups (KIP-932), and level 2 their dead-letter queues (KIP-1191).
     Share,
     /// Level 1 enables streams groups (KIP-1071).
     Streams,
@@ -29,15 +29,6 @@ impl Feature {
             Self::Streams => "streams.version",
         }
     }
-
-    /// The highest level, which is also the default. All nodes must agree on it, so a higher level
-    /// needs a new cluster version.
-    pub const fn max_level(self) -> i16 {
-        match self {
-            Self::Transaction => 2,
-            Self::Group | Self::Share | Self::Streams => 1,
-        }
-    }
 }
 
 /// A new level for a feature.
@@ -50,20 +41,30 @@ pub struct FeatureUpdate {
 }
 
 impl Image {
+    /// The highest level of a feature, which is also the default. All nodes must agree on it, so a
+    /// higher level needs a new cluster version.
+    pub fn max_feature_level(&self, feature: Feature) -> i16 {
+        match feature {
+            Feature::Transaction => 2,
+            Feature::Share if self.supports(Capability::DeadLetterQueues) => 2,
+            Feature::Group | Feature::Share | Feature::Streams => 1,
+        }
+    }
+
     /// The finalized level of a feature. It is 0 while the cluster version has no features.
     pub fn feature_level(&self, feature: Feature) -> i16 {
         if !self.supports(Capability::Coordinators) {
             return 0;
         }
         let level = self.feature_levels.get(&feature);
-        level.copied().unwrap_or(feature.max_level())
+        level.copied().unwrap_or(self.max_feature_level(feature))
     }
 
     pub fn check_feature_update(&self, update: FeatureUpdate) -> Result<(), Refused> {
         let current = self.feature_level(update.feature);
         if !self.supports(Capability::Coordinators) {
             Err(Refused::ClusterVersionTooOld)
-        } else if !(0..=update.feature.max_level()).contains(&update.level) {
+        } else if !(0..=self.max_feature_level(update.feature)).contains(&update.level) {
             Err(Refused::UnsupportedFeatureLevel)
         } else if update.level != current && update.downgrade != (update.level < current) {
             Err(Refused::WrongUpgradeType)

@@ -56,6 +56,8 @@ pub struct Image {
     /// The nodes in `endpoints` that have further listeners, without an address.
     pub(super) awaiting_addresses: OrdSet<NodeId>,
     pub(super) degraded: OrdMap<NodeId, Degradation>,
+    /// They outlast a registration, so that they hold while a node restarts.
+    pub(super) replica_limits: OrdMap<NodeId, u32>,
     pub(super) topics_by_id: OrdMap<TopicId, Arc<Topic>>,
     pub(super) topics_by_name: OrdMap<Arc<str>, Arc<Topic>>,
     /// The last `MAX_DELETED_TOPICS` deleted topics, oldest first.
@@ -119,6 +121,7 @@ impl Image {
             nodes: OrdMap::new(),
             endpoints: OrdMap::new(),
             awaiting_addresses: OrdSet::new(),
+            replica_limits: OrdMap::new(),
             degraded: OrdMap::new(),
             topics_by_id: OrdMap::new(),
             topics_by_name: OrdMap::new(),
@@ -352,7 +355,10 @@ impl Image {
     }
 
     /// A resource's dynamic settings, by Kafka's names. The values are as they were set.
-    pub fn configs(&self, resource: &ConfigResource) -> impl Iterator<Item = (&str, &str)> {
+    pub fn configs<'a>(
+        &'a self,
+        resource: &ConfigResource,
+    ) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
         self.configs
             .get(resource)
             .into_iter()

@@ -1,6 +1,6 @@
 //! The results of commands.
 
-use chronik_base::ids::{BrokerEpoch, ProducerId};
+use chronik_base::ids::{BrokerEpoch, NodeId, ProducerId};
 use chronik_base::security::acl::AclBinding;
 
 use super::mirror::InvalidMirror;
@@ -64,6 +64,20 @@ pub enum Refused {
     /// unregistered node, or no replica that is alive.
     #[error("the replica assignment is invalid")]
     InvalidAssignment,
+    #[error("node {node} would hold {replicas} replicas, and its chronik.max.replicas is {max}")]
+    TooManyReplicas {
+        node: NodeId,
+        replicas: u64,
+        max: u32,
+    },
+    #[error(
+        "the cluster can have {max} partitions, because node {node} holds the metadata of all; that follows its chronik.max.replicas"
+    )]
+    TooManyPartitions { node: NodeId, max: u64 },
+    #[error(
+        "the cluster can have {max} ACLs, credentials, quotas and settings of groups together, because node {node} holds all; that follows its chronik.max.replicas"
+    )]
+    TooManyEntries { node: NodeId, max: u64 },
     #[error("the node is not registered")]
     UnknownNode,
     /// The command names an older registration of the node.
@@ -168,6 +182,8 @@ pub enum Refused {
     /// The cluster can't forget its objects, because a topic may have records only there.
     #[error("a topic is tiered")]
     TopicTiered,
+    #[error("the topic is protected against deletion by chronik.deletion.protection")]
+    TopicProtected,
     /// Mirroring rule 12.
     #[error("the topic is a mirror topic, which is read-only until its promotion")]
     MirrorTopic,

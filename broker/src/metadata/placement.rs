@@ -54,6 +54,9 @@ pub fn place_in(
         )
     };
     let mut avoided = full_disks.clone();
+    let nodes = image.nodes_for_replicas().count().max(1);
+    let share = (partitions * replication_factor).div_ceil(nodes);
+    avoided.extend(image.nodes_without_room(share as u64));
     // With more replicas, an ISR can do without a degraded node.
     if replication_factor <= MIN_COPIES {
         avoided.extend(image.degraded_nodes().map(|(node, _)| node));

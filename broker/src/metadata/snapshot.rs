@@ -91,6 +91,12 @@ pub fn encode(image: &Image) -> Vec<u8> {
             .degraded_nodes()
             .map(|(node, cause)| degraded_to(node, cause))
             .collect(),
+        replica_limits: (image.replica_limits.iter())
+            .map(|(node, &max)| proto::ReplicaLimit {
+                node: node.get(),
+                max,
+            })
+            .collect(),
         stop: image.stop.map(stop_to),
         operator: image.operator.as_ref().map(lease_to),
         throttle: image.throttle,
@@ -132,6 +138,11 @@ pub fn decode(bytes: Bytes) -> Result<Image, DecodeError> {
     image.quorum_recoveries = recoveries.collect::<Result<_, _>>()?;
     let degraded = snapshot.degraded.into_iter().map(degraded_from);
     image.degraded = degraded.collect::<Result<_, _>>()?;
+    for limit in snapshot.replica_limits {
+        image
+            .replica_limits
+            .insert(limit.node.try_into()?, limit.max);
+    }
     for node in snapshot.endpoints {
         let endpoints = Arc::new(endpoints_from(node.endpoints)?);
         let id = node.node.try_into()?;

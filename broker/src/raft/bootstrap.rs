@@ -16,11 +16,13 @@ use chronik_base::io::rng::Rng;
 use futures::future::{join, join_all};
 use tokio::time::Instant;
 
-use super::discovery::{DiscoveryClient, JoinAnswer, ProbeAnswer, Readmission, RequestFailure};
+use super::discovery::{
+    DiscoveryClient, JoinAnswer, ProbeAnswer, Readmission, RequestFailure, probe_interval,
+};
 use super::node::RaftNode;
 use super::peers::{LocalNode, MemberId};
 use crate::metadata::{
-    ClusterVersion, Command, Image, Member, MetadataPlane as _, Outcome, ProposeError,
+    ClusterVersion, Command, Image, Member, MetadataPlane as _, Outcome, ProposeError, VotingRole,
     generation_at,
 };
 
@@ -264,20 +266,27 @@ pub async fn rejoin(
     let mut leader = node.leader.clone();
     let mut vote = peers.is_initial_voter(local.node);
     let mut log = WaitLog::new(local.node);
+    let mut has_probed = false;
     loop {
         // Without the driver this node would never hear a leader.
         if leader.has_changed().is_err() {
             return Err(BootstrapError::Ended);
         }
         let image = node.image();
+        let interval = probe_interval(&image, local.node);
         if image.member(local.node).is_some_and(is_current) {
             // The image may be outdated. But a leader only sends messages to members, so hearing
             // one proves the membership.
             let heard = leader.wait_for(|known| known.leader.is_some());
-            match tokio::time::timeout(local.timeout_scale.of(LEADER_TIMEOUT), heard).await {
+            let limit = local.timeout_scale.of(LEADER_TIMEOUT).max(interval);
+            match tokio::time::timeout(limit, heard).await {
                 Ok(heard) => return heard.map(drop).map_err(|_stopped| BootstrapError::Ended),
                 Err(_elapsed) => {}
             }
+        } else if has_probed && image.voting_role(local.node) != Some(VotingRole::Voter) {
+            // Voters that have moved must find each other soon, but no election waits for this node.
+            let heard = leader.wait_for(|known| known.leader.is_some());
+            drop(tokio::time::timeout(interval, heard).await);
         }
         if node.leader().is_some() {
             let admission = Command::AdmitMember {
@@ -302,6 +311,7 @@ pub async fn rejoin(
             let (next_step, answers) =
                 probe_all(&client, &all_peers, image.index(), WAITING_FOR_MAJORITY).await;
             node.known_members.learn_from(answers);
+            has_probed = true;
             match next_step {
                 NextStep::Form => log.info("no node knows a leader"),
                 NextStep::Excluded(index) => node.report_exclusion(index),

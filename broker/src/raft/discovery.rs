@@ -19,7 +19,7 @@ use super::peers::{
     newest_version_from,
 };
 use super::storage::CatchUp;
-use crate::metadata::{ClusterVersion, Member, TargetRole, generation_at};
+use crate::metadata::{ClusterVersion, Image, Member, TargetRole, generation_at};
 
 /// A waiting node probes all addresses several times a second.
 static UNEXPECTED_NODES: RateLimitedLog =
@@ -29,6 +29,20 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// A seed's name may stand for many nodes. Only this many are probed.
 const MAX_PROBED_PER_SEED: usize = 16;
+
+/// How many members a node without a leader probes in a second, on average.
+const PROBES_PER_SECOND: usize = 4;
+
+/// How long a node without a leader waits before it probes all members: a second in a small cluster.
+///
+/// Each probe is a new connection, and all nodes lose their leader together. At a fixed interval the probes
+/// would grow with the square of the nodes, until their load kept the voters from electing a leader.
+pub(super) fn probe_interval(image: &Image, local: NodeId) -> Duration {
+    let others = image.all_members().filter(|it| it.node != local).count();
+    let seconds = others.div_ceil(PROBES_PER_SECOND).max(1) as u64;
+    // Not all nodes at the same time.
+    Duration::from_secs(seconds + u64::from(local.get().unsigned_abs()) % seconds)
+}
 
 /// A node's answer to a probe.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -183,6 +183,8 @@ pub fn open_logs(disk: &SimDisk, wal: &Arc<GroupCommitWal>) -> Arc<LogManager> {
         is_internal_topic: crate::metadata::topic_names::is_internal,
         cleaner_io_bytes_per_second: None,
         producer_id_expiration_ms: 86_400_000,
+        max_producer_states: u64::MAX,
+        producer_eviction_idle_ms: u64::MAX,
     };
     let clock = Arc::new(SystemClock::start());
     LogManager::open(

@@ -526,8 +526,11 @@ impl CachedFile for WalFile {
         if state.handle.is_some() && (state.writing || unsynced || recently_used) {
             return false;
         }
-        state.handle = None;
+        let handle = state.handle.take();
         state.cached = false;
+        // Closing may wait for the disk.
+        drop(state);
+        drop(handle);
         true
     }
 }

@@ -113,6 +113,25 @@ impl HandleCache {
         }
     }
 
+    /// Closes the files that were not used since the last call. Those with unsynced writes stay open
+    /// with any durability, because nothing needs their descriptors.
+    pub(super) fn close_idle(&self) {
+        let policy = EvictionPolicy {
+            keep_unsynced: true,
+            keep_recently_used: true,
+        };
+        let count = self.open.lock().files.len();
+        // One at a time and without the lock, so that this does not block opening a file.
+        for _ in 0..count {
+            let Some(oldest) = self.open.lock().files.pop_front() else {
+                break;
+            };
+            if oldest.upgrade().is_some_and(|file| !file.evict(policy)) {
+                self.open.lock().files.push_back(oldest);
+            }
+        }
+    }
+
     fn must_stay_open(&self, file: &Weak<dyn CachedFile>, keep_recently_used: bool) -> bool {
         let policy = EvictionPolicy {
             keep_unsynced: self.keep_unsynced,

@@ -361,6 +361,11 @@ impl GroupCommitWal {
         )
     }
 
+    /// Closes the files that were not used since the last call, and have no unsynced writes. Blocks.
+    pub(crate) fn close_idle_files(&self) {
+        self.context.cache.close_idle();
+    }
+
     /// Waits until there is room for `bytes` in the queue. An append larger than the whole queue
     /// waits until the queue is empty.
     pub async fn admit(&self, bytes: usize) -> Admission {

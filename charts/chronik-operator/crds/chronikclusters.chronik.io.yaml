@@ -52,7 +52,9 @@ spec:
                 nullable: true
                 properties:
                   superUsers:
-                    description: Users that may do everything, such as `admin`, or `CN=admin` for a user with a certificate.
+                    description: |-
+                      Users that may do everything, such as `admin`, or `CN=admin` for a user with a certificate.
+                      `Group:NAME` stands for the members of a group in tokens.
                     items:
                       maxLength: 512
                       minLength: 1
@@ -287,7 +289,9 @@ spec:
                         pattern: ^[-_a-z]+=[-._~%:/+A-Za-z0-9]*(&[-_a-z]+=[-._~%:/+A-Za-z0-9]*)*$
                         type: string
                       scope:
-                        description: Scopes to ask for, separated by spaces, and with `openid` among them. Defaults to `openid profile`.
+                        description: |-
+                          Scopes to ask for, separated by spaces, and with `openid` among them. Defaults to `openid profile`,
+                          with `email` and `groups` if the listener needs such a claim.
                         maxLength: 1024
                         nullable: true
                         pattern: ^([!-~]+ )*openid( [!-~]+)*$
@@ -505,6 +509,22 @@ spec:
                           minLength: 1
                           nullable: true
                           type: string
+                        audienceClaim:
+                          description: |-
+                            Claim that may name the audience instead of `aud`, such as `client_id` for Amazon Cognito. Nodes of
+                            release 0.3 or earlier don't start with it.
+                          maxLength: 256
+                          minLength: 1
+                          nullable: true
+                          type: string
+                        groupsClaim:
+                          description: |-
+                            Claim of a token that has the user's groups, such as `groups` or `realm_access.roles`. A `ChronikUser`
+                            with `groupName` has the ACLs of a group. Nodes of release 0.3 or earlier don't start with it.
+                          maxLength: 256
+                          minLength: 1
+                          nullable: true
+                          type: string
                         issuer:
                           description: Issuer that tokens must name in the claim `iss`.
                           maxLength: 2048
@@ -540,6 +560,16 @@ spec:
                           minimum: 10.0
                           nullable: true
                           type: integer
+                        requiredClaims:
+                          description: |-
+                            Claims that tokens must have, as `NAME=VALUE`, such as `hd=example.com`. Several values of one claim
+                            are alternatives. Nodes of release 0.3 or earlier don't start with them.
+                          items:
+                            maxLength: 512
+                            pattern: ^[^,= ]+=[^, ][^,]*$
+                            type: string
+                          maxItems: 32
+                          type: array
                         type:
                           description: |-
                             `Tls`: with a certificate of the clients' authority. `ScramSha512`: with a user name and a
@@ -561,8 +591,8 @@ spec:
                       x-kubernetes-validations:
                       - message: Authentication of type OAuthBearer needs jwksUrl, issuer and audience.
                         rule: self.type != 'OAuthBearer' || (has(self.jwksUrl) && has(self.issuer) && has(self.audience))
-                      - message: jwksUrl, jwksCa, issuer, audience and userNameClaim are for authentication of type OAuthBearer.
-                        rule: self.type == 'OAuthBearer' || !(has(self.jwksUrl) || has(self.jwksCa) || has(self.issuer) || has(self.audience) || has(self.userNameClaim))
+                      - message: jwksUrl, jwksCa, issuer, audience, audienceClaim, userNameClaim, groupsClaim and requiredClaims are for authentication of type OAuthBearer.
+                        rule: self.type == 'OAuthBearer' || !(has(self.jwksUrl) || has(self.jwksCa) || has(self.issuer) || has(self.audience) || has(self.audienceClaim) || has(self.userNameClaim) || has(self.groupsClaim) || has(self.requiredClaims))
                       - message: maxSessionSeconds is for authentication of type ScramSha512 or OAuthBearer.
                         rule: self.type != 'Tls' || !has(self.maxSessionSeconds)
                     bootstrap:

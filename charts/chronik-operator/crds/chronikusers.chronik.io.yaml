@@ -231,6 +231,15 @@ spec:
                 minLength: 1
                 pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
                 type: string
+              groupName:
+                description: |-
+                  Makes this resource stand for a group instead of a user. Its ACLs are those of `Group:NAME`, and apply
+                  to all whose tokens have that name in the listener's `groupsClaim`.
+                maxLength: 255
+                minLength: 1
+                nullable: true
+                pattern: ^[^*]
+                type: string
               quotas:
                 description: |-
                   Limits for all clients of the user together, on each broker. All other quotas of this user
@@ -318,6 +327,10 @@ spec:
             x-kubernetes-validations:
             - message: userName can't change. Create another ChronikUser.
               rule: has(self.userName) == has(oldSelf.userName) && (!has(self.userName) || self.userName == oldSelf.userName)
+            - message: groupName can't change. Create another ChronikUser.
+              rule: has(self.groupName) == has(oldSelf.groupName) && (!has(self.groupName) || self.groupName == oldSelf.groupName)
+            - message: A group has only ACLs, and no userName, authentication or quotas.
+              rule: '!has(self.groupName) || !(has(self.userName) || has(self.authentication) || has(self.quotas))'
           status:
             default:
               conditions:
@@ -368,7 +381,7 @@ spec:
                 nullable: true
                 type: string
               username:
-                description: Name of the user in ACLs and quotas, without `User:`.
+                description: Name of the user in ACLs and quotas, without `User:`. For a group it is `(group) NAME`.
                 nullable: true
                 type: string
             type: object

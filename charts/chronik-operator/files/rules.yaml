@@ -152,6 +152,20 @@ groups:
         annotations:
           summary: 'The disk of {{ $labels.namespace }}/{{ $labels.pod }} takes {{ $value | humanizeDuration }} for an fsync'
           description: Every acknowledged write waits for an fsync. The volume is slow, or shared with other workloads.
+      - alert: ChronikLimitNear
+        expr: max by (namespace, chronik_cluster, pod, limit) (chronik_limit_used / chronik_limit_max) > 0.9
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.pod }} holds {{ $value | humanizePercentage }} of its limit for {{ $labels.limit }}'
+          description: At the limit, the node refuses what would add more. Its log names the client that has added the most. Fix that application, or give the node more memory.
+      - alert: ChronikConnectionsNearLimit
+        expr: max by (namespace, chronik_cluster, pod) (chronik_kafka_connections / chronik_kafka_max_connections) > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.pod }} has {{ $value | humanizePercentage }} of the connections that it allows'
+          description: At the limit, new clients wait. Look for an application that does not close its clients, set max.connections.per.ip, or give the node more memory.
       - alert: ChronikClockWrong
         expr: max by (namespace, chronik_cluster, pod) (chronik_clock_doubted) > 0
         for: 5m

@@ -45,6 +45,10 @@ spec:
   podMetricsEndpoints:
     - port: http
       path: /metrics
+      {{- if .Values.monitoring.sumByTopic }}
+      params:
+        by: [topic]
+      {{- end }}
       interval: 15s
       relabelings:
         - sourceLabels: [__meta_kubernetes_pod_label_app_kubernetes_io_instance]

@@ -17,7 +17,7 @@ const DEFAULT_ADDRESSES: [&str; 3] = [
 /// The dynamic settings that earlier operators wrote into the configuration file, in the order in which
 /// they have become dynamic. So each operator wrote one of these lists and all after it. When such a value
 /// changes, the pods that they have created are replaced once.
-const FORMERLY_STATIC: [&[&str]; 6] = [
+const FORMERLY_STATIC: [&[&str]; 7] = [
     &["log.roll.jitter.ms"],
     &[
         "max.connection.creation.rate",
@@ -40,6 +40,10 @@ const FORMERLY_STATIC: [&[&str]; 6] = [
         "remote.log.manager.fetch.max.bytes.per.second",
     ],
     &["chronik.mirror.throttled.rate"],
+    &[
+        "errors.deadletterqueue.auto.create.topics.enable",
+        "errors.deadletterqueue.topic.name.prefix",
+    ],
 ];
 
 /// The templates that earlier operators built in place of `current`. Those without the volume for mirrors
@@ -50,27 +54,41 @@ pub(super) fn templates(
     pool: &DesiredPool,
 ) -> Vec<Value> {
     let unspread = without_zone_spread(current.clone(), pool);
-    if desired.existing.has_mirrors() {
-        return vec![unspread];
-    }
-    let last = without_mirrors(unspread.clone(), pool);
-    let mut templates = vec![with_former_fields(last.clone(), desired, pool)];
-    for first in 0..FORMERLY_STATIC.len() {
-        let formerly_static = FORMERLY_STATIC[first..].concat();
-        let mut settings = desired.spec.config.clone();
-        settings.retain(|name, _| formerly_static.contains(&name.as_str()));
-        if settings.is_empty() {
-            continue;
+    // The operators with mirrors wrote only the last list.
+    let last_list = FORMERLY_STATIC.len() - 1;
+    let mut templates = with_former_settings([current, &unspread], desired, last_list);
+    if !desired.existing.has_mirrors() {
+        let last = without_mirrors(unspread.clone(), pool);
+        let oldest = with_former_fields(last.clone(), desired, pool);
+        for first in 0..FORMERLY_STATIC.len() {
+            templates.extend(with_former_settings([&oldest, &last], desired, first));
         }
-        settings.extend(config::static_settings(&desired.spec.config));
-        let hash = config_hash(config::file_with(&settings));
-        for mut template in [templates[0].clone(), last.clone()] {
-            template["metadata"]["annotations"][CONFIG_HASH] = json!(hash);
-            templates.push(template);
-        }
+        templates.extend([oldest, last]);
     }
-    templates.extend([last, unspread]);
+    templates.push(unspread);
     templates
+}
+
+/// The templates with the lists of [`FORMERLY_STATIC`] from `first` on in the configuration file. Empty if the
+/// cluster has no such setting.
+fn with_former_settings(
+    templates: [&Value; 2],
+    desired: &DesiredCluster,
+    first: usize,
+) -> Vec<Value> {
+    let formerly_static = FORMERLY_STATIC[first..].concat();
+    let mut settings = desired.spec.config.clone();
+    settings.retain(|name, _| formerly_static.contains(&name.as_str()));
+    if settings.is_empty() {
+        return Vec::new();
+    }
+    settings.extend(config::static_settings(&desired.spec.config));
+    let hash = config_hash(config::file_with(&settings));
+    let mut templates = templates.map(Value::clone);
+    for template in &mut templates {
+        template["metadata"]["annotations"][CONFIG_HASH] = json!(hash);
+    }
+    templates.into()
 }
 
 /// Operators up to commit f23af196 had no default for the spread over zones.

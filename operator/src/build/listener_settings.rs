@@ -110,6 +110,7 @@ fn login_settings(login: &Authentication) -> Vec<(&'static str, String)> {
         AuthenticationType::OAuthBearer => vec![(MECHANISMS, "OAUTHBEARER".to_owned())],
     };
     let lifetime_ms = login.max_session_seconds.map(|it| i64::from(it) * 1000);
+    let required_claims = Some(login.required_claims.join(",")).filter(|it| !it.is_empty());
     let optional = [
         (
             "OAUTHBEARER_SASL_OAUTHBEARER_JWKS_ENDPOINT_URL",
@@ -128,6 +129,18 @@ fn login_settings(login: &Authentication) -> Vec<(&'static str, String)> {
             &login.user_name_claim,
         ),
         (
+            "OAUTHBEARER_CHRONIK_SASL_OAUTHBEARER_AUDIENCE_CLAIM_NAME",
+            &login.audience_claim,
+        ),
+        (
+            "OAUTHBEARER_CHRONIK_SASL_OAUTHBEARER_GROUPS_CLAIM_NAME",
+            &login.groups_claim,
+        ),
+        (
+            "OAUTHBEARER_CHRONIK_SASL_OAUTHBEARER_REQUIRED_CLAIMS",
+            &required_claims,
+        ),
+        (
             "CONNECTIONS_MAX_REAUTH_MS",
             &lifetime_ms.map(|it| it.to_string()),
         ),
@@ -140,8 +153,8 @@ fn login_settings(login: &Authentication) -> Vec<(&'static str, String)> {
 
 fn authorizer(authorization: &Authorization) -> Vec<Variable> {
     let principal = |name: &String| {
-        let name = name.strip_prefix("User:").unwrap_or(name);
-        format!("User:{}", escaped(name))
+        let has_type = name.starts_with("User:") || name.starts_with("Group:");
+        format!("{}{}", if has_type { "" } else { "User:" }, escaped(name))
     };
     let super_users: Vec<String> = authorization.super_users.iter().map(principal).collect();
     // Brokers of earlier releases ignore the first variable, and would serve every client. They refuse

@@ -54,7 +54,8 @@ pub struct Oidc {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_secret: Option<SecretKeyRef>,
 
-    /// Scopes to ask for, separated by spaces, and with `openid` among them. Defaults to `openid profile`.
+    /// Scopes to ask for, separated by spaces, and with `openid` among them. Defaults to `openid profile`,
+    /// with `email` and `groups` if the listener needs such a claim.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024), pattern(r"^([!-~]+ )*openid( [!-~]+)*$"))]
     pub scope: Option<String>,

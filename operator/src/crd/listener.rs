@@ -212,8 +212,8 @@ impl ListenerType {
 #[x_kube(
     validation = Rule::new("self.type != 'OAuthBearer' || (has(self.jwksUrl) && has(self.issuer) && has(self.audience))")
         .message("Authentication of type OAuthBearer needs jwksUrl, issuer and audience."),
-    validation = Rule::new("self.type == 'OAuthBearer' || !(has(self.jwksUrl) || has(self.jwksCa) || has(self.issuer) || has(self.audience) || has(self.userNameClaim))")
-        .message("jwksUrl, jwksCa, issuer, audience and userNameClaim are for authentication of type OAuthBearer."),
+    validation = Rule::new("self.type == 'OAuthBearer' || !(has(self.jwksUrl) || has(self.jwksCa) || has(self.issuer) || has(self.audience) || has(self.audienceClaim) || has(self.userNameClaim) || has(self.groupsClaim) || has(self.requiredClaims))")
+        .message("jwksUrl, jwksCa, issuer, audience, audienceClaim, userNameClaim, groupsClaim and requiredClaims are for authentication of type OAuthBearer."),
     validation = Rule::new("self.type != 'Tls' || !has(self.maxSessionSeconds)")
         .message("maxSessionSeconds is for authentication of type ScramSha512 or OAuthBearer."),
 )]
@@ -238,10 +238,28 @@ pub struct Authentication {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 2048))]
     pub audience: Option<String>,
+    /// Claim that may name the audience instead of `aud`, such as `client_id` for Amazon Cognito. Nodes of
+    /// release 0.3 or earlier don't start with it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 256))]
+    pub audience_claim: Option<String>,
     /// Claim of a token that has the user name. Defaults to `sub`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 256))]
     pub user_name_claim: Option<String>,
+    /// Claim of a token that has the user's groups, such as `groups` or `realm_access.roles`. A `ChronikUser`
+    /// with `groupName` has the ACLs of a group. Nodes of release 0.3 or earlier don't start with it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 256))]
+    pub groups_claim: Option<String>,
+    /// Claims that tokens must have, as `NAME=VALUE`, such as `hd=example.com`. Several values of one claim
+    /// are alternatives. Nodes of release 0.3 or earlier don't start with them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(
+        length(max = 32),
+        inner(length(max = 512), regex(pattern = "^[^,= ]+=[^, ][^,]*$"))
+    )]
+    pub required_claims: Vec<String>,
     /// Seconds after which a connection must authenticate again. It limits how long a deleted user
     /// stays connected. By default there is no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -265,6 +283,7 @@ pub enum AuthenticationType {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Authorization {
     /// Users that may do everything, such as `admin`, or `CN=admin` for a user with a certificate.
+    /// `Group:NAME` stands for the members of a group in tokens.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(
         length(max = 100),

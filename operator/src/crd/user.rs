@@ -45,6 +45,10 @@ use super::status::{NOT_SEEN, pending_status};
 #[x_kube(
     validation = Rule::new("has(self.userName) == has(oldSelf.userName) && (!has(self.userName) || self.userName == oldSelf.userName)")
         .message("userName can't change. Create another ChronikUser."),
+    validation = Rule::new("has(self.groupName) == has(oldSelf.groupName) && (!has(self.groupName) || self.groupName == oldSelf.groupName)")
+        .message("groupName can't change. Create another ChronikUser."),
+    validation = Rule::new("!has(self.groupName) || !(has(self.userName) || has(self.authentication) || has(self.quotas))")
+        .message("A group has only ACLs, and no userName, authentication or quotas."),
 )]
 pub struct ChronikUserSpec {
     /// Name of the `ChronikCluster`, in the same namespace. It is fixed once the resource was applied.
@@ -61,6 +65,12 @@ pub struct ChronikUserSpec {
         regex(pattern = "^[A-Za-z0-9][-A-Za-z0-9_.@:/=,+ ]*$")
     )]
     pub user_name: Option<String>,
+
+    /// Makes this resource stand for a group instead of a user. Its ACLs are those of `Group:NAME`, and apply
+    /// to all whose tokens have that name in the listener's `groupsClaim`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 255), regex(pattern = "^[^*]"))]
+    pub group_name: Option<String>,
 
     /// How the user logs in. Without it the operator creates no credentials, and the ACLs and
     /// quotas are those of `User:NAME`, for example for a client with an OAuth token.
@@ -223,7 +233,7 @@ pub struct ChronikUserStatus {
     pub observed_generation: Option<i64>,
     /// Conditions of the user. `Ready`: the cluster has the user as the spec describes it.
     pub conditions: Vec<Condition>,
-    /// Name of the user in ACLs and quotas, without `User:`.
+    /// Name of the user in ACLs and quotas, without `User:`. For a group it is `(group) NAME`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub username: Option<String>,
     /// Name of the Secret with the credentials.

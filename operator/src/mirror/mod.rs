@@ -33,7 +33,7 @@ pub fn broker_spec<'a>(
         quotas: spec.quotas,
         forward_produce: spec.forward_produce,
         replication_factor: spec.replication_factor.map(i32::unsigned_abs),
-        skipped_principals: skipped.map(|name| format!("User:{name}")).collect(),
+        skipped_principals: skipped.map(|name| crate::user::principal(name)).collect(),
     }
 }
 

@@ -14,8 +14,35 @@ use kube::ResourceExt;
 
 use crate::crd::{ChronikUser, SecretKeyRef, UserAuthenticationType};
 
-/// The user's name in ACLs and quotas, without `User:`.
+/// What the [`name`] of a group begins with. No user's name can.
+const GROUP_PREFIX: &str = "(group) ";
+
+pub fn is_group(name: &str) -> bool {
+    name.starts_with(GROUP_PREFIX)
+}
+
+/// The principal in ACLs, for a [`name`].
+pub fn principal(name: &str) -> String {
+    match name.strip_prefix(GROUP_PREFIX) {
+        Some(group) => format!("Group:{group}"),
+        None => format!("User:{name}"),
+    }
+}
+
+/// The reverse of [`principal`].
+pub fn name_of_principal(principal: &str) -> Option<String> {
+    match principal.split_once(':')? {
+        ("Group", group) => Some(format!("{GROUP_PREFIX}{group}")),
+        ("User", user) => Some(user.to_owned()),
+        _ => None,
+    }
+}
+
+/// The user's name in ACLs and quotas, without `User:`. Groups have names that differ from those of all users.
 pub fn name(user: &ChronikUser) -> String {
+    if let Some(group) = &user.spec.group_name {
+        return format!("{GROUP_PREFIX}{group}");
+    }
     match authentication_type(user) {
         Some(UserAuthenticationType::Tls | UserAuthenticationType::TlsExternal) => {
             format!("CN={}", login_name(user))

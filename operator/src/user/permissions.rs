@@ -8,7 +8,7 @@ const CLUSTER_RESOURCE: &str = "kafka-cluster";
 
 /// Replaces all ACLs of a user in one step, so that those that stay apply without a gap.
 pub fn acls_request(user: &str, rules: &[AclRule], operator_epoch: u64) -> AlterAclsRequest {
-    let principal = format!("User:{user}");
+    let principal = super::principal(user);
     let acls = rules.iter().flat_map(|rule| {
         let operations = rule.operations.iter();
         operations.map(|operation| acl(&principal, rule, *operation))

@@ -74,6 +74,7 @@ async fn mistakes_in_users_are_refused_with_a_sentence_that_says_what_to_do() {
             "must be less than validityDays",
         ),
         (json!({ "userName": "App" }), "userName can't change"),
+        (json!({ "groupName": "sales" }), "groupName can't change"),
         (
             json!({ "authentication": { "type": "tls", "password": password } }),
             "has a password",

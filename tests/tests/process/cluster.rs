@@ -6,14 +6,33 @@ use std::io::ErrorKind;
 use std::net::TcpStream;
 use std::time::Duration;
 
+use chronik_base::testing::short_or_long;
 use chronik_tests::cluster::CLUSTER_ID;
 use chronik_tests::command::ANY_PORTS;
 use chronik_tests::console::CONSOLE;
 use chronik_tests::metrics_reference::assert_documented;
 use chronik_tests::registry::REGISTRY;
 use chronik_tests::write_load::{ACKS_BETWEEN_FAULTS, TOPIC, Victim, WriteLoad};
-use chronik_tests::{Cluster, NodeBuilder, SeededRng, env_number, run_chronik, wait_for};
+use chronik_tests::{Cluster, NodeBuilder, SeededRng, env_number, run_chronik, skip, wait_for};
 use tokio::task::block_in_place;
+
+#[test]
+fn twenty_seven_nodes_join_a_cluster_at_once() {
+    if short_or_long(true, false) {
+        return skip("needs CHRONIK_LONG");
+    }
+    let mut cluster = Cluster::start(3, &[]);
+    cluster[0].create_topic("before", 30, 3);
+    cluster.add_nodes(27, &[]);
+    cluster[29].create_topic("after", 1, 30);
+    cluster.wait_until_in_sync(29, "after");
+    cluster[29].produce("after", "a\n");
+    assert_eq!(cluster[3].consume_all("after"), "a\n");
+    cluster.wait_until_in_sync(3, "before");
+    for id in 0..30 {
+        assert_eq!(cluster[id].http("GET", "/livez", "").0, 200);
+    }
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_nodes_form_a_cluster_and_share_the_partition_leaders() {

@@ -1,6 +1,7 @@
 //! The metrics of running nodes: their format, and sums over all nodes of a cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{Read as _, Write as _};
 
 use chronik_tests::exposition::{
     ExpositionFormat, MetricFamily, MetricType, Sample, parse_metrics,
@@ -188,4 +189,96 @@ fn each_partition_and_each_byte_is_counted_once_over_all_nodes() {
             traffic(direction, &[]) == 2 * bytes
         });
     }
+}
+
+/// The names in the shipped alerts and dashboard that the page has.
+fn shipped_names(families: &[MetricFamily]) -> BTreeSet<&str> {
+    let read = |file| {
+        let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/monitoring");
+        std::fs::read_to_string(format!("{dir}/{file}")).unwrap()
+    };
+    let text = read("rules.yaml") + &read("dashboard.json");
+    let words: BTreeSet<&str> = text
+        .split(|it: char| !it.is_alphanumeric() && it != '_')
+        .collect();
+    let mut names = series_names(families);
+    names.retain(|name| words.contains(name));
+    names
+}
+
+#[test]
+fn a_page_by_topic_has_the_sums_of_the_partitions() {
+    let node = Node::start_with(&[("offsets.topic.num.partitions", "2")]);
+    for topic in ["a", "b"] {
+        node.create_topic(topic, 4, 1);
+        produce_with_keys(&node, topic, 20);
+        node.run(&["group", "reset", "g", "--topic", topic, "--to-offset", "1"])
+            .expect_success();
+    }
+    let page = |path| {
+        let (status, page) = node.http("GET", path, "");
+        assert_eq!(status, 200, "{page}");
+        parse_metrics(&page, ExpositionFormat::OpenMetrics).unwrap()
+    };
+    let (by_partition, by_topic) = (page("/metrics"), page("/metrics?by=topic"));
+    let mut expected = BTreeMap::new();
+    for sample in by_partition.iter().flat_map(|it| &it.samples) {
+        let mut labels = sample.labels.clone();
+        if labels.remove("partition").is_some() && !labels["topic"].starts_with("__") {
+            *expected.entry((&sample.name, labels)).or_insert(0) += sample.value as u64;
+        }
+    }
+    expected.retain(|(name, _), _| *name != "kafka_topic_partition_leader");
+    assert_eq!(expected.len(), 2 * 9, "{expected:?}");
+    for sample in by_topic.iter().flat_map(|it| &it.samples) {
+        assert!(!sample.labels.contains_key("partition"), "{sample:?}");
+        assert_ne!(sample.name, "kafka_topic_partition_leader");
+        let is_zero = sample.name == "chronik_metrics_omitted_series";
+        let sum = expected.remove(&(&sample.name, sample.labels.clone()));
+        if let Some(sum) = sum.or(is_zero.then_some(0)) {
+            assert_eq!(sample.value as u64, sum, "{sample:?}");
+        }
+    }
+    assert_eq!(expected, BTreeMap::new());
+    let shipped = shipped_names(&by_partition);
+    assert!(shipped.contains("kafka_log_log_size"));
+    assert!(shipped.is_subset(&series_names(&by_topic)));
+
+    let (status, why) = node.http("GET", "/metrics?by=node", "");
+    assert!(
+        status == 400 && why.contains("`partition` or `topic`"),
+        "{why}"
+    );
+}
+
+#[test]
+fn a_page_is_compressed_for_a_client_that_accepts_gzip() {
+    let node = Node::start_default();
+    node.create_topic("t", 200, 1);
+    let mut stream = node.connect_http();
+    let request =
+        "GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\nAccept-Encoding: gzip\r\n\r\n";
+    stream.write_all(request.as_bytes()).unwrap();
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).unwrap();
+    let end = response
+        .windows(4)
+        .position(|it| it == b"\r\n\r\n")
+        .unwrap();
+    let (head, body) = response.split_at(end + 4);
+    let head = String::from_utf8_lossy(head);
+    assert!(head.contains("\r\ncontent-encoding: gzip\r\n"), "{head}");
+    let page = std::io::read_to_string(flate2::read::GzDecoder::new(body)).unwrap();
+    assert!(
+        page.len() > 5 * body.len(),
+        "{} of {}",
+        body.len(),
+        page.len()
+    );
+    let families = parse_metrics(&page, ExpositionFormat::OpenMetrics).unwrap();
+    let sizes = families.iter().flat_map(|it| &it.samples);
+    assert_eq!(
+        sizes.filter(|it| it.name == "kafka_log_log_size").count(),
+        200
+    );
 }

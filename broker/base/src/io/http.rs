@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
-use hyper::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
+use hyper::header::{CONTENT_LENGTH, TRANSFER_ENCODING, USER_AGENT};
 use hyper::http::request;
 use hyper::{Response, StatusCode};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
@@ -41,6 +41,8 @@ impl HttpClient {
         body: Bytes,
     ) -> BoxFuture<'_, Result<HttpResponse, HttpError>> {
         Box::pin(async move {
+            // The common rules of web application firewalls refuse a request without it.
+            let head = head.header(USER_AGENT, concat!("chronik/", env!("CARGO_PKG_VERSION")));
             let request = head.body(Full::new(body));
             let request = request.map_err(|why| HttpError(why.into()))?;
             let response = self.0.request(request).await;

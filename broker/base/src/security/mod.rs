@@ -3,6 +3,7 @@
 
 // Who a client is.
 pub mod distinguished_name;
+mod groups;
 pub mod principal;
 pub mod principal_mapper;
 
@@ -20,4 +21,5 @@ pub mod authorizer;
 // How much it may do.
 pub mod quota;
 
+pub use groups::{Groups, Identity, TooManyGroups};
 pub use principal::Principal;

@@ -6,18 +6,23 @@ use std::sync::Arc;
 
 const USER_TYPE: &str = "User";
 
-/// An identity as Kafka writes it, `TYPE:NAME`. Clients always have the type `User`.
+/// An identity as Kafka writes it, `TYPE:NAME`. A client has the type `User`, and its
+/// [groups](super::Groups) have the type `Group`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Principal(Arc<str>);
 
 /// A text that is not `TYPE:NAME`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a principal: write it as User:NAME")]
+#[error("{0:?} is not a principal: write it as User:NAME or Group:NAME")]
 pub struct InvalidPrincipal(String);
 
 impl Principal {
     pub fn user(name: &str) -> Self {
         Self(format!("{USER_TYPE}:{name}").into())
+    }
+
+    pub fn group(name: &str) -> Self {
+        Self(format!("Group:{name}").into())
     }
 
     /// A client that has not authenticated.

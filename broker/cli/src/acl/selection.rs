@@ -14,7 +14,7 @@ use chronik_server::admin::acls::operation;
 #[derive(Debug, Args)]
 #[allow(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(super) struct AclSelection {
-    /// User:NAME, or User:* for all users; may be repeated
+    /// User:NAME, User:* for all users, or Group:NAME for a group in tokens; may be repeated
     #[arg(long, value_name = "PRINCIPAL", value_parser = Principal::parse_typed)]
     principal: Vec<Principal>,
     /// Name of a topic, or * for all; may be repeated
@@ -55,6 +55,15 @@ impl AclSelection {
     pub(super) fn bindings(&self) -> Result<BTreeSet<AclBinding>, String> {
         if self.principal.is_empty() {
             return Err("give a principal: --principal User:NAME".to_owned());
+        }
+        for principal in &self.principal {
+            let group = Principal::group(principal.name());
+            if principal.as_str().eq_ignore_ascii_case("Group:*") {
+                return Err("groups have no wildcard: write User:* for all users".to_owned());
+            } else if *principal != group && principal.as_str().eq_ignore_ascii_case(group.as_str())
+            {
+                return Err(format!("{principal} would match no client: write {group}"));
+            }
         }
         if self.patterns().next().is_none() {
             return Err(
@@ -287,6 +296,11 @@ mod tests {
             ("--topic t --operation read", "--principal"),
             ("--principal User:a --operation read", "--topic"),
             ("--principal User:a --topic t", "--operation"),
+            ("--principal Group:* --topic t --operation read", "User:*"),
+            (
+                "--principal group:a --topic t --operation read",
+                "write Group:a",
+            ),
             (
                 "--principal User:a --group g --operation write",
                 "no operation WRITE",

@@ -4,9 +4,10 @@ mod delete_records;
 mod describe;
 mod reassign;
 
-use chronik_client::TopicMetadata;
 use chronik_client::admin::{self, ConfigResource, LogSize, TopicSpec};
 use chronik_client::units::format_size;
+use chronik_client::{ClientError, NetworkClient, TopicMetadata};
+use chronik_core::metadata::deletion_protection::DELETION_PROTECTION;
 use chronik_protocol::ErrorCode;
 use clap::{Args, Subcommand};
 use delete_records::DeleteRecordsArgs;
@@ -257,11 +258,31 @@ async fn add_partitions(args: AddPartitionsArgs, global: &GlobalArgs) -> Result<
     global.stdout().print_results(&[result.with_detail(detail)])
 }
 
+/// DeleteTopics can't only validate, so this checks that the topic exists and is not protected.
+async fn check_deletion(client: &NetworkClient, name: &str) -> Result<(), ClientError> {
+    client.topic(name).await?;
+    let resource = ConfigResource::Topic(name.to_owned());
+    let settings = match admin::describe_configs(client, &resource).await {
+        // The deletion itself does not need this permission.
+        Err(why) if why.is(ErrorCode::TopicAuthorizationFailed) => return Ok(()),
+        described => described?,
+    };
+    let mut settings = settings.iter();
+    if settings.any(|it| it.name == DELETION_PROTECTION && it.value.as_deref() == Some("true")) {
+        return Err(ClientError::refused(
+            format!("delete topic {name}"),
+            ErrorCode::PolicyViolation.code(),
+            Some(&format!("it is protected by {DELETION_PROTECTION}")),
+        ));
+    }
+    Ok(())
+}
+
 async fn delete(args: DeleteArgs, global: &GlobalArgs) -> Result<(), Failure> {
     let client = global.connect().await?;
     let delete = async |name: &str| {
         if args.dry_run {
-            client.topic(name).await.map(drop)
+            check_deletion(&client, name).await
         } else {
             admin::delete_topic(&client, name).await
         }

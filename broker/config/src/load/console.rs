@@ -2,7 +2,7 @@
 
 use hyper::Uri;
 
-use super::{EffectiveSettings, default_value, optional_setting, parse, web_port};
+use super::{EffectiveSettings, optional_setting, parse, web_port};
 use crate::{ConfigError, ConsoleConfig, ExternalRegistry, ListenerConfig, OidcConfig};
 
 const CLIENT_SECRET: &str = "console_oidc_client_secret";
@@ -56,7 +56,6 @@ fn oidc(
     listener: &ListenerConfig,
 ) -> Result<Option<OidcConfig>, ConfigError> {
     const CLIENT_ID: &str = "console_oidc_client_id";
-    const SCOPE: &str = "console_oidc_scope";
     let Some(client_id) = optional_setting(settings, CLIENT_ID, text)? else {
         let other = settings.keys().find(|it| it.starts_with("console_oidc_"));
         return other.map_or(Ok(None), |name| Err(needs(name, CLIENT_ID)));
@@ -83,8 +82,7 @@ fn oidc(
         issuer,
         client_id,
         client_secret: optional_setting(settings, CLIENT_SECRET, text)?,
-        scope: optional_setting(settings, SCOPE, scope)?
-            .unwrap_or_else(|| default_value(SCOPE, scope)),
+        scope: optional_setting(settings, "console_oidc_scope", scope)?,
         parameters: optional_setting(settings, "console_oidc_parameters", parameters)?,
     }))
 }

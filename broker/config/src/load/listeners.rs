@@ -195,6 +195,7 @@ fn by_listener(
 fn is_for_listeners(name: &str) -> bool {
     name.starts_with("ssl.")
         || name.starts_with("sasl.")
+        || name.starts_with("chronik.sasl.")
         || name == "connections.max.reauth.ms"
         || name == "connection.failed.authentication.delay.ms"
         || name == "principal.builder.class"

@@ -6,6 +6,7 @@
 //! is for connections, partitions, groups and the page cache. With more cores they grow, if there
 //! are 2 GiB for each core.
 
+mod limits;
 #[cfg(test)]
 mod tests;
 
@@ -14,6 +15,8 @@ use std::ops::RangeInclusive;
 use chronik_core::log::MAX_CONCURRENT_DECOMPRESSED_BYTES;
 use chronik_core::stream::links::frame::MAX_LIVE_LANES;
 
+use self::limits::LimitSettings;
+pub use self::limits::StateLimits;
 use super::ConfigLayers;
 
 const MIB: u64 = 1 << 20;
@@ -146,6 +149,7 @@ pub struct PoolSettings {
     has_store: bool,
     /// `chronik.remote.memory.bytes`.
     remote_bytes: Option<usize>,
+    limits: LimitSettings,
 }
 
 impl PoolSettings {
@@ -172,6 +176,7 @@ impl PoolSettings {
             ),
             has_store: layers.has_store(),
             remote_bytes: None,
+            limits: LimitSettings::new(layers),
         }
     }
 
@@ -231,6 +236,8 @@ pub struct PoolSizes {
     /// What is read ahead of sequential readers. It is in the page cache, so it is not among
     /// [`Self::bytes`]; but pages that are evicted before their use are read twice.
     pub read_ahead_bytes: u64,
+    /// For what clients make the node hold outside of the pools.
+    pub limits: StateLimits,
     /// Settings that were not followed, and sizes that endanger the node. For the log.
     pub warnings: Vec<String>,
 }
@@ -313,6 +320,7 @@ impl PoolSizes {
                 None => 0,
             },
             read_ahead_bytes: (memory_bytes / 16).min(256 * MIB),
+            limits: StateLimits::new(memory_bytes, settings.limits),
             warnings,
         };
         sizes.warnings.extend(sizes.memory_warning());

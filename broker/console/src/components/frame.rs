@@ -119,6 +119,10 @@ pub(crate) fn render(
 fn sidebar(cx: &Context<'_>, current: Option<Section>) -> Markup {
     let viewer = cx.viewer;
     let user = viewer.principal();
+    let principals: Vec<_> = viewer
+        .principals()
+        .map(|it| text::escaped(it.as_str()))
+        .collect();
     html! {
         header.sidebar {
             a.brand href="/" { (logo()) "Chronik" }
@@ -131,7 +135,7 @@ fn sidebar(cx: &Context<'_>, current: Option<Section>) -> Markup {
                 }
             }
             footer {
-                p title=(text::escaped(user.as_str())) {
+                p title=(principals.join(", ")) {
                     strong { (text::text(user.name())) }
                     @if viewer.read_only { span.tag { "read-only" } }
                 }

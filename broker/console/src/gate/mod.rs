@@ -16,7 +16,7 @@ use axum::body::Body;
 use axum::http::request::Parts;
 use axum::http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
 use bytes::{Bytes, BytesMut};
-use chronik_base::security::Principal;
+use chronik_base::security::{Identity, Principal};
 use futures::StreamExt as _;
 use maud::Markup;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -145,10 +145,10 @@ impl Gate {
             }
             _ => {}
         }
-        let Some((principal, has_session)) = self.identify(&request, browser).await? else {
+        let Some((identity, has_session)) = self.identify(&request, browser).await? else {
             return Ok(self.ask_for_login(&request));
         };
-        let viewer = self.viewer(principal, has_session, browser);
+        let viewer = self.viewer(identity, has_session, browser);
         if viewer.read_only && is_change(&request.method) {
             let message =
                 "The console is read-only. To allow changes, set console_read_only=false.";
@@ -162,12 +162,14 @@ impl Gate {
         Ok(site::respond(&viewer, Request::from_parts(request, body)).await)
     }
 
-    fn viewer(&self, principal: Principal, has_session: bool, browser: &Browser) -> Viewer {
+    fn viewer(&self, identity: Identity, has_session: bool, browser: &Browser) -> Viewer {
+        let Identity { principal, groups } = identity;
         // With `console_url`, a proxy makes even a loopback address public.
         let is_public = !self.options.is_loopback || self.options.origin.is_some();
         let is_stranger = is_public && principal == Principal::anonymous();
         let caller = Caller {
             principal,
+            groups,
             address: browser.address,
         };
         Viewer {
@@ -186,16 +188,16 @@ impl Gate {
         &self,
         request: &Parts,
         browser: &Browser,
-    ) -> Result<Option<(Principal, bool)>, Rejection> {
+    ) -> Result<Option<(Identity, bool)>, Rejection> {
         if !self.backend.login_methods().any() {
-            return Ok(Some((browser.principal.clone(), false)));
+            return Ok(Some((browser.principal.clone().into(), false)));
         }
         // The session comes first, because a proxy may have an Authorization header of its own.
         // If the session's node is down, a login on this one helps.
         if let Some(id) = credentials::cookie(&request.headers, &self.cookie_name)
-            && let Ok(principal) = self.backend.find_session(id).await
+            && let Ok(identity) = self.backend.find_session(id).await
         {
-            return Ok(Some((principal, true)));
+            return Ok(Some((identity, true)));
         }
         let authorization = text(&request.headers, "authorization");
         let Some(credentials) = authorization.and_then(credentials::from_authorization) else {
@@ -206,7 +208,7 @@ impl Gate {
             .authenticate(credentials, browser.address)
             .await
         {
-            Ok(principal) => Ok(Some((principal, false))),
+            Ok(identity) => Ok(Some((identity, false))),
             Err(LoginError::Refused | LoginError::Invalid(_)) => Ok(None),
             Err(LoginError::Unavailable(why)) => {
                 Err(Rejection(StatusCode::SERVICE_UNAVAILABLE, why))

@@ -120,8 +120,8 @@ impl Backend for LoneNode {
         &self,
         credentials: Credentials,
         _: IpAddr,
-    ) -> BoxFuture<'_, Result<Principal, LoginError>> {
-        Box::pin(ready(check(&credentials)))
+    ) -> BoxFuture<'_, Result<Identity, LoginError>> {
+        Box::pin(ready(check(&credentials).map(Identity::from)))
     }
 
     fn open_session(
@@ -135,8 +135,8 @@ impl Backend for LoneNode {
         })))
     }
 
-    fn find_session<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<Principal, LoginError>> {
-        let found = (id == SESSION).then(|| Principal::user("alice"));
+    fn find_session<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<Identity, LoginError>> {
+        let found = (id == SESSION).then(|| Principal::user("alice").into());
         Box::pin(ready(found.ok_or(LoginError::Refused)))
     }
 
@@ -314,7 +314,7 @@ async fn by_default_strangers_change_nothing_unless_the_console_is_only_on_loopb
         );
         assert!(passes(&gate, "GET", &[HOST]).await);
         let known = browser(Principal::user("CN=alice"));
-        let viewer = gate.viewer(known.principal.clone(), false, &known);
+        let viewer = gate.viewer(known.principal.clone().into(), false, &known);
         assert_eq!(viewer.read_only, read_only == Some(true));
     }
 }
@@ -515,7 +515,7 @@ async fn a_busy_console_turns_requests_away_and_a_silent_node_is_named() {
     drop(busy);
 
     let viewer = gate.viewer(
-        Principal::anonymous(),
+        Principal::anonymous().into(),
         false,
         &browser(Principal::anonymous()),
     );

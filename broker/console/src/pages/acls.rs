@@ -254,7 +254,7 @@ impl View for Create {
         let fields = html! {
             (form::operator_warning(cx, "ChronikUser"))
             div.fields {
-                (Field::new(cx, "principal", "Principal").required().placeholder("User:alice").input())
+                (Field::new(cx, "principal", "Principal").required().placeholder("User:alice or Group:sales").input())
                 (Field::new(cx, "host", "From host").placeholder("any").input())
             }
             div.fields {
@@ -311,7 +311,7 @@ impl View for Delete {
                 dt { "Resource" } dd { (it.resource()) }
                 dt { "From host" } dd { (text::name(&it.host)) }
             }
-            @if it.principal == cx.viewer.principal().as_str() {
+            @if cx.viewer.principals().any(|own| own.as_str() == it.principal) {
                 (notice(Level::Warning, html! { "This is one of your own ACLs." }))
             }
         };

@@ -9,6 +9,7 @@ use std::time::Duration;
 use chronik_base::ids::ProducerId;
 use chronik_base::record::TransactionResult;
 
+use super::memory;
 use super::records::{CommittedOffset, OffsetKey};
 
 /// An offset in the log whose transaction has not ended.
@@ -75,6 +76,25 @@ impl GroupOffsets {
         keys.sort();
         keys.dedup();
         keys
+    }
+
+    /// An estimate of the memory of all offsets.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        if self.is_empty() {
+            return 0;
+        }
+        let open = self.transactional.iter().flat_map(|(key, offsets)| {
+            offsets
+                .iter()
+                .filter_map(move |it| Some((key, it.value.as_ref()?)))
+        });
+        let offsets = self.iter().chain(open);
+        let pending = (self.pending.keys()).filter(|key| !self.committed.contains_key(key));
+        memory::OFFSET_MAP_BYTES
+            + offsets
+                .map(|(key, value)| memory::offset(key, value))
+                .sum::<usize>()
+            + pending.count() * memory::OFFSET_BYTES
     }
 
     /// The number of committed offsets.

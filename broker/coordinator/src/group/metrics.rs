@@ -94,7 +94,7 @@ impl GroupMetrics {
     /// Asks for the first `max_series` partitions, and for as many topics.
     pub fn offsets_query(&self, max_series: usize, latest: PartitionEnds) -> OffsetMetricsQuery {
         OffsetMetricsQuery {
-            partitions: self.series_limit(max_series, |it| it.partitions),
+            partitions: Some(self.series_limit(max_series, |it| it.partitions)),
             topics: self.series_limit(max_series, |it| it.topics),
             latest,
         }
@@ -128,9 +128,21 @@ impl SeriesLimit {
 /// Which offsets to report, and what their lag is measured against.
 #[derive(Debug)]
 pub struct OffsetMetricsQuery {
-    partitions: SeriesLimit,
+    /// `None` if only the sums are wanted.
+    partitions: Option<SeriesLimit>,
     topics: SeriesLimit,
     latest: PartitionEnds,
+}
+
+impl OffsetMetricsQuery {
+    /// Asks only for the sums of each topic. The partitions do not count as omitted.
+    #[must_use]
+    pub fn without_partitions(self) -> Self {
+        Self {
+            partitions: None,
+            ..self
+        }
+    }
 }
 
 /// An offset that a group has committed.
@@ -171,13 +183,13 @@ impl OffsetMetrics {
         query: &OffsetMetricsQuery,
     ) {
         let series = |lag: Option<f64>| 1 + usize::from(lag.is_some());
-        let max_partitions = query.partitions.for_group(group);
+        let max_partitions = query.partitions.as_ref().map(|it| it.for_group(group));
         let mut topics: Vec<TopicOffsets> = Vec::new();
         for (index, (key, value)) in offsets.iter().enumerate() {
             let latest = query.latest.get(&(Arc::clone(&key.topic), key.partition));
             // A client may commit any number, so this must not overflow.
             let lag = latest.map(|it| it.saturating_sub(value.offset).max(0) as f64);
-            if index < max_partitions {
+            if max_partitions.is_some_and(|max| index < max) {
                 self.partitions.push(PartitionOffset {
                     group: Arc::clone(group),
                     topic: Arc::clone(&key.topic),
@@ -185,7 +197,7 @@ impl OffsetMetrics {
                     committed: value.offset,
                     lag,
                 });
-            } else {
+            } else if max_partitions.is_some() {
                 self.omitted_series += series(lag);
             }
             match topics.last_mut().filter(|it| it.topic == key.topic) {

@@ -11,6 +11,7 @@
 //! - `modern` is the interface of all types but the classic one
 //! - `mirroring` knows which groups are active at the source of a mirror
 //! - `topic_offsets` reads the offsets in one topic from the log of a backup
+//! - `memory` estimates the sizes of their parts
 //! - `records` encodes the state for the log
 //!
 //! Each of these uses only the ones after it, and `timers`.
@@ -18,6 +19,7 @@
 mod classic;
 mod consumer;
 mod group_offsets;
+mod memory;
 pub mod metrics;
 mod mirroring;
 mod modern;
@@ -33,6 +35,7 @@ mod topic_offsets;
 
 use std::sync::Arc;
 
+use chronik_base::limit::{Limit, LimitKind};
 use chronik_protocol::ErrorCode;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -65,6 +68,8 @@ use crate::runtime::{CoordinatorRuntime, Reply};
 pub struct GroupCoordinator {
     options: Arc<GroupOptions>,
     pub runtime: Arc<CoordinatorRuntime<GroupCoordinatorShard>>,
+    /// `chronik.group.memory.bytes`, and its use by all shards.
+    pub limit: Arc<Limit>,
     /// For the lag of groups.
     pub high_watermarks: Arc<HighWatermarks>,
     /// Cancelled by [`Self::release`].
@@ -80,6 +85,8 @@ impl GroupCoordinator {
         let settings = Arc::clone(&context.settings);
         let new_waiters = watch::Sender::new(());
         let shard_waiters = new_waiters.clone();
+        let limit = context.limit(LimitKind::GroupBytes, |limits| limits.group_bytes);
+        let shard_limit = Arc::clone(&limit);
         let runtime = CoordinatorRuntime::start(context, topic, move |_, _| {
             let rng = rng.clone();
             GroupCoordinatorShard::new(
@@ -88,10 +95,12 @@ impl GroupCoordinator {
                 Box::new(move || rng.uuid()),
             )
             .reporting_waiters_to(shard_waiters.clone())
+            .limited_by(&shard_limit)
         });
         Arc::new(Self {
             options,
             runtime,
+            limit,
             high_watermarks: HighWatermarks::new(context),
             releasing: CancellationToken::new(),
             new_waiters,

@@ -60,6 +60,9 @@ pub trait CoordinatorShard: Send + 'static {
         now: CurrentTime,
     );
 
+    /// Recomputes the shard's memory use. Called after the load, and a few seconds after any other call.
+    fn measure_memory(&mut self) {}
+
     /// Takes new work that needs I/O or much time. Its result goes to [`Self::handle`]. It is
     /// cancelled when the shard is unloaded. It is polled by the shard's task, so it must not block.
     fn take_tasks(&mut self) -> Vec<BoxFuture<'static, Self::Request>> {

@@ -41,6 +41,8 @@ const APPEND_RETRY_DELAY: Duration = Duration::from_millis(100);
 const MAX_QUEUED_REQUESTS: usize = 1024;
 /// Maximum number of requests that are handled before the timers are checked again.
 const MAX_REQUESTS_PER_ROUND: usize = 256;
+/// The time from a change of a shard until its memory is counted.
+const MEASURE_DELAY: Duration = Duration::from_secs(5);
 
 pub(super) type ShardFactory<S> = Arc<dyn Fn(&Arc<Partition>, LeaderEpoch) -> S + Send + Sync>;
 
@@ -170,6 +172,8 @@ impl<S: CoordinatorShard> ShardTask<S> {
         let mut images = self.metadata.subscribe();
         let image = images.borrow_and_update().clone();
         shard.on_loaded(image, self.now());
+        shard.measure_memory();
+        let mut measure_at = None;
         let mut queue = WriteQueue::default();
         let mut tasks = FuturesUnordered::new();
         let mut append = None;
@@ -187,8 +191,9 @@ impl<S: CoordinatorShard> ShardTask<S> {
                     )
                 }));
             }
-            let time_to_deadline = shard
-                .next_deadline()
+            let time_to_deadline = (shard.next_deadline().into_iter())
+                .chain(measure_at)
+                .min()
                 .map(|deadline| deadline.saturating_sub(self.clock.monotonic()));
             tokio::select! {
                 biased;
@@ -223,7 +228,12 @@ impl<S: CoordinatorShard> ShardTask<S> {
                     shard.handle(request, self.now());
                 }
             }
-            shard.fire_timers(self.now());
+            let now = self.now();
+            shard.fire_timers(now);
+            if *measure_at.get_or_insert(now.monotonic + MEASURE_DELAY) <= now.monotonic {
+                measure_at = None;
+                shard.measure_memory();
+            }
         }
     }
 

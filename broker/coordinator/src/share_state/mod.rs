@@ -27,7 +27,9 @@ use tokio::time::{sleep, timeout};
 
 pub use self::shard::StoredState;
 use self::shard::{ShareCoordinatorShard, ShareRequest, StateOperation, StateResult};
-pub use self::state::{RecordState, SharePartitionKey, ShareState, StateBatch, StateEpoch};
+pub use self::state::{
+    ArchiveCause, RecordState, SharePartitionKey, ShareState, StateBatch, StateEpoch,
+};
 use super::context::CoordinatorContext;
 use super::internal_topic::{InternalTopic, segment_bytes};
 use super::runtime::CoordinatorRuntime;
@@ -213,6 +215,13 @@ impl ShareCoordinator {
     fn own_high_watermark(&self, partition: TopicPartition) -> Option<Offset> {
         let offsets = self.context.partitions.get(&partition)?.latest_offsets();
         Some(offsets.ok()?.high_watermark)
+    }
+
+    /// The share partitions with records that wait for a dead-letter topic, of those whose state this
+    /// node has. Shards that are not ready are left out.
+    pub async fn archiving_partitions(&self) -> Vec<SharePartitionKey> {
+        let shards = self.runtime.request_all(ShareRequest::ListArchiving).await;
+        shards.into_iter().flatten().flatten().collect()
     }
 
     /// Deletes the records that newer snapshots make redundant. Compaction cannot do that, because

@@ -9,6 +9,9 @@ use crate::runtime::LogRecord;
 
 const SNAPSHOT_KEY: i16 = 0;
 const UPDATE_KEY: i16 = 1;
+/// An empty tagged field of a batch that is archiving after a rejection. Kafka does not have it, and
+/// guesses the cause from the delivery count.
+const REJECTED_TAG: u32 = 10_000;
 
 /// The whole state of a share partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -81,8 +84,12 @@ impl LogRecord for ShareRecord {
         to.array(batches, |to, batch| {
             to.i64(batch.first_offset);
             to.i64(batch.last_offset);
-            to.i8(batch.state as i8);
+            let (state, is_rejected) = batch.state.encode();
+            to.i8(state);
             to.i16(batch.delivery_count);
+            if is_rejected {
+                to.tagged_field(REJECTED_TAG, |_| {});
+            }
             to.end_struct();
         });
         Some(to.finish())
@@ -142,13 +149,20 @@ fn read_leader_epoch(from: &mut RecordReader) -> ReadResult<LeaderEpoch> {
 /// A `start_offset` of −1 stands for none.
 fn read_state(start_offset: i64, from: &mut RecordReader) -> ReadResult<ShareState> {
     let batches = from.array(|from| {
-        let batch = StateBatch {
-            first_offset: from.i64()?,
-            last_offset: from.i64()?,
-            state: RecordState::from_id(from.i8()?.into()).ok_or_else(|| from.malformed())?,
-            delivery_count: from.i16()?,
-        };
-        from.skip_tagged_fields().map(|()| batch)
+        let (first_offset, last_offset) = (from.i64()?, from.i64()?);
+        let (state, delivery_count) = (from.i8()?, from.i16()?);
+        let mut is_rejected = false;
+        from.tagged_fields(|tag, _| {
+            is_rejected |= tag == REJECTED_TAG;
+            Ok(())
+        })?;
+        Ok(StateBatch {
+            first_offset,
+            last_offset,
+            state: RecordState::decode(state.into(), is_rejected)
+                .ok_or_else(|| from.malformed())?,
+            delivery_count,
+        })
     })?;
     let state = ShareState {
         start_offset: Offset::try_from(start_offset).ok(),

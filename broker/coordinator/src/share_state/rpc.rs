@@ -163,11 +163,15 @@ fn encode_state(
     leader_epoch: LeaderEpoch,
     state: &ShareState,
 ) -> proto::ShareState {
-    let batches = state.batches.iter().map(|batch| proto::StateBatch {
-        first_offset: batch.first_offset,
-        last_offset: batch.last_offset,
-        state: batch.state as i32,
-        delivery_count: batch.delivery_count.into(),
+    let batches = state.batches.iter().map(|batch| {
+        let (state, is_rejected) = batch.state.encode();
+        proto::StateBatch {
+            first_offset: batch.first_offset,
+            last_offset: batch.last_offset,
+            state: state.into(),
+            delivery_count: batch.delivery_count.into(),
+            is_rejected,
+        }
     });
     proto::ShareState {
         state_epoch: state_epoch.0,
@@ -182,7 +186,7 @@ fn decode_state(message: proto::ShareState) -> Option<StoredState> {
         Some(StateBatch {
             first_offset: batch.first_offset,
             last_offset: batch.last_offset,
-            state: RecordState::from_id(batch.state)?,
+            state: RecordState::decode(batch.state, batch.is_rejected)?,
             delivery_count: batch.delivery_count.try_into().ok()?,
         })
     });

@@ -55,27 +55,54 @@ impl StateEpoch {
     }
 }
 
-/// The durable states of a record, with Kafka's numbers. That a record is acquired is not stored.
+/// Why a share group has given up on a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[repr(i8)]
+pub enum ArchiveCause {
+    DeliveryLimit,
+    Rejected,
+}
+
+/// The durable states of a record. That a record is acquired is not stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RecordState {
-    Available = 0,
+    Available,
     /// A member has accepted it.
-    Acknowledged = 2,
+    Acknowledged,
+    /// The group has given up on it, and it is not known to be in the dead-letter topic yet.
+    Archiving(ArchiveCause),
     /// It was rejected, has reached the delivery limit, or is not a record for consumers.
-    Archived = 4,
+    Archived,
 }
 
 impl RecordState {
-    pub fn from_id(id: i32) -> Option<Self> {
-        [Self::Available, Self::Acknowledged, Self::Archived]
-            .into_iter()
-            .find(|state| *state as i32 == id)
+    /// Kafka's number of the state, and whether it is `Archiving` after a rejection.
+    pub(super) fn encode(self) -> (i8, bool) {
+        match self {
+            Self::Available => (0, false),
+            Self::Acknowledged => (2, false),
+            Self::Archiving(cause) => (3, cause == ArchiveCause::Rejected),
+            Self::Archived => (4, false),
+        }
     }
 
-    /// Whether the record is never delivered again.
+    pub(super) fn decode(id: i32, is_rejected: bool) -> Option<Self> {
+        match id {
+            0 => Some(Self::Available),
+            2 => Some(Self::Acknowledged),
+            3 if is_rejected => Some(Self::Archiving(ArchiveCause::Rejected)),
+            3 => Some(Self::Archiving(ArchiveCause::DeliveryLimit)),
+            4 => Some(Self::Archived),
+            _ => None,
+        }
+    }
+
+    pub fn is_archiving(self) -> bool {
+        matches!(self, Self::Archiving(_))
+    }
+
+    /// Whether the group is done with the record, so that its start offset may pass it.
     pub fn is_terminal(self) -> bool {
-        self != Self::Available
+        matches!(self, Self::Acknowledged | Self::Archived)
     }
 }
 
@@ -90,8 +117,14 @@ pub struct StateBatch {
 
 impl StateBatch {
     /// Grows during the life of a record.
-    fn progress(&self) -> (bool, i16, RecordState) {
-        (self.state.is_terminal(), self.delivery_count, self.state)
+    fn progress(&self) -> (bool, bool, i16, RecordState) {
+        let state = self.state;
+        (
+            state.is_terminal(),
+            state.is_archiving(),
+            self.delivery_count,
+            state,
+        )
     }
 }
 
@@ -182,15 +215,22 @@ pub(super) mod tests {
     use super::*;
 
     pub(in crate::share_state) fn any_state() -> impl Strategy<Value = ShareState> {
-        let batch = (0..4_i64, 0..6_i64, 0..3_i32, 1..4_i16);
+        let states = prop::sample::select(vec![
+            RecordState::Available,
+            RecordState::Acknowledged,
+            RecordState::Archiving(ArchiveCause::DeliveryLimit),
+            RecordState::Archiving(ArchiveCause::Rejected),
+            RecordState::Archived,
+        ]);
+        let batch = (0..4_i64, 0..6_i64, states, 1..4_i16);
         (0..12_i64, prop::collection::vec(batch, 0..6)).prop_map(|(start, batches)| {
             let mut state = ShareState::starting_at(Some(Offset::new(start)));
             let mut next = 0;
-            for (gap, more, id, delivery_count) in batches {
+            for (gap, more, record_state, delivery_count) in batches {
                 state.push(StateBatch {
                     first_offset: next + gap,
                     last_offset: next + gap + more,
-                    state: RecordState::from_id(2 * id).expect("0, 2 and 4 are states"),
+                    state: record_state,
                     delivery_count,
                 });
                 next += gap + more + 1;

@@ -8,6 +8,11 @@ use chronik_base::record::{TransactionResult, TransactionVersion};
 
 use crate::runtime::Producer;
 
+/// The memory of an id without its text and its partitions.
+pub(super) const ID_BYTES: usize = 256;
+const TOPIC_BYTES: usize = 512;
+const PARTITION_BYTES: usize = 16;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TransactionState {
     /// The producer has not begun a transaction yet.
@@ -85,6 +90,13 @@ impl TransactionMetadata {
             let indexes = added.partitions.iter();
             indexes.map(move |&partition| TopicPartition { topic, partition })
         })
+    }
+
+    /// An estimate of the memory that the id takes with this state.
+    pub(super) fn memory_bytes(&self, id: &str) -> u64 {
+        let topics = self.topics.values();
+        let partitions = topics.map(|it| TOPIC_BYTES + it.partitions.len() * PARTITION_BYTES);
+        (ID_BYTES + id.len() + partitions.sum::<usize>()) as u64
     }
 
     /// The id and epoch for the next transaction.

@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::ids::{ProducerId, TopicPartition};
+use chronik_base::limit::{Client, Limit, LimitKind};
 use chronik_base::record::TransactionVersion;
 use chronik_core::metadata::Capability;
 use chronik_protocol::ErrorCode;
@@ -55,6 +56,8 @@ pub struct TransactionCoordinator {
     options: TransactionOptions,
     markers: Arc<MarkerWriter>,
     pub runtime: Arc<CoordinatorRuntime<TransactionShard>>,
+    /// `chronik.transaction.memory.bytes`, and its use by all shards.
+    pub limit: Arc<Limit>,
 }
 
 /// The transactions that a node coordinates.
@@ -80,15 +83,19 @@ impl TransactionCoordinator {
             producer_ids,
         });
         let topic = options::state_topic(&context.settings);
+        let limit = context.limit(LimitKind::TransactionBytes, |it| it.transaction_bytes);
+        let shard_limit = Arc::clone(&limit);
         let runtime = CoordinatorRuntime::start(context, topic, move |partition, epoch| {
             let max_batch_bytes = partition.log().config().max_message_bytes as usize;
             TransactionShard::new(options, epoch, max_batch_bytes, io.clone())
+                .limited_by(&shard_limit)
         });
         Arc::new(Self {
             context: context.clone(),
             options,
             markers,
             runtime,
+            limit,
         })
     }
 
@@ -106,8 +113,25 @@ impl TransactionCoordinator {
         transactional_id: &str,
         operation: Operation,
     ) -> Result<OperationResponse, ErrorCode> {
-        self.request(transactional_id, operation, CLIENT_MAX_WAIT, -1)
+        self.request(transactional_id, operation, CLIENT_MAX_WAIT, -1, None)
             .await
+    }
+
+    /// Like [`Self::execute`], but refused if this client may add no more to the node's transactional ids.
+    pub async fn execute_limited(
+        &self,
+        client: Client,
+        transactional_id: &str,
+        operation: Operation,
+    ) -> Result<OperationResponse, ErrorCode> {
+        self.request(
+            transactional_id,
+            operation,
+            CLIENT_MAX_WAIT,
+            -1,
+            Some(client),
+        )
+        .await
     }
 
     async fn request(
@@ -116,6 +140,7 @@ impl TransactionCoordinator {
         operation: Operation,
         max_wait: Duration,
         seen_coordinator_epoch: i32,
+        client: Option<Client>,
     ) -> Result<OperationResponse, ErrorCode> {
         if id.is_empty() || i16::try_from(id.len()).is_err() {
             return Err(ErrorCode::InvalidRequest);
@@ -130,13 +155,17 @@ impl TransactionCoordinator {
             return Err(ErrorCode::InvalidRequest);
         }
         let request = |reply| {
-            TransactionRequest::Execute(OperationRequest {
+            let request = OperationRequest {
                 transactional_id: id.into(),
                 operation,
                 max_wait,
                 seen_coordinator_epoch,
                 reply,
-            })
+            };
+            match client {
+                Some(client) => TransactionRequest::Limited(client, request),
+                None => TransactionRequest::Execute(request),
+            }
         };
         self.runtime
             .request_with_timeout(id, max_wait + WRITE_TIMEOUT, request)
@@ -179,7 +208,13 @@ impl TransactionCoordinator {
         };
         let (id, max_wait) = (&request.transactional_id, self.options.leader_max_wait);
         let response = self
-            .request(id, operation, max_wait, request.seen_coordinator_epoch)
+            .request(
+                id,
+                operation,
+                max_wait,
+                request.seen_coordinator_epoch,
+                None,
+            )
             .await;
         let error = |id| match &response {
             Ok(response) if response.missing.contains(id) => ErrorCode::TransactionAbortable,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::ids::ProducerId;
+use chronik_base::limit::Client;
 use chronik_protocol::ErrorCode;
 
 use super::metadata::TransactionMetadata;
@@ -27,6 +28,8 @@ pub type Transactions = Vec<(Arc<str>, Arc<TransactionMetadata>)>;
 #[derive(Debug)]
 pub enum TransactionRequest {
     Execute(OperationRequest),
+    /// Like `Execute`, unless `chronik.transaction.memory.bytes` refuses it.
+    Limited(Client, OperationRequest),
     Describe(Arc<str>, Reply<Option<Arc<TransactionMetadata>>>),
     List(Reply<Transactions>),
     /// From a task of the shard: the id that a request has waited for, if there is one.

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use chronik_base::ids::{LeaderEpoch, ProducerId, TopicPartition};
 use chronik_base::io::rate_limited_log::RateLimitedLog;
+use chronik_base::limit::{Charge, Client, Growth, Limit};
 use chronik_base::record::TransactionResult;
 use chronik_core::metadata::Image;
 #[cfg(any(test, feature = "testing"))]
@@ -17,7 +18,7 @@ use chronik_protocol::ErrorCode;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
-use super::metadata::{TransactionMetadata, TransactionState};
+use super::metadata::{ID_BYTES, TransactionMetadata, TransactionState};
 use super::options::TransactionOptions;
 use super::record::{TransactionRecord, max_batch_bytes};
 use super::requests::{OperationRequest, TransactionRequest};
@@ -96,6 +97,8 @@ pub struct TransactionShard {
     timers: Timers<TransactionTimer>,
     writes: Vec<LogWrite<TransactionRecord, WriteCompletion>>,
     tasks: Vec<BoxFuture<'static, TransactionRequest>>,
+    /// The memory of `transactions`.
+    charge: Charge,
 }
 
 impl TransactionShard {
@@ -119,7 +122,42 @@ impl TransactionShard {
             timers: Timers::default(),
             writes: Vec::new(),
             tasks: Vec::new(),
+            charge: Charge::default(),
         }
+    }
+
+    /// Counts the shard's memory towards this limit.
+    pub(super) fn limited_by(mut self, limit: &Arc<Limit>) -> Self {
+        self.charge = Charge::new(limit);
+        self
+    }
+
+    /// A transaction can always end, and a known id can always get its next epoch. No id is removed to
+    /// make room, because its producer could not be fenced any more.
+    fn execute_within_limit(
+        &mut self,
+        client: &Client,
+        request: OperationRequest,
+        now: CurrentTime,
+    ) {
+        let id = &request.transactional_id;
+        let growth = match request.operation {
+            Operation::InitProducerId { .. } if !self.transactions.contains_key(id) => {
+                Some(Growth::New)
+            }
+            Operation::AddPartitions { .. } => Some(Growth::Change),
+            _ => None,
+        };
+        if let Some((limit, growth)) = self.charge.limit().zip(growth) {
+            if limit.admit(client, growth, now.monotonic).is_err() {
+                return respond(request.reply, Err(ErrorCode::PolicyViolation));
+            }
+            // Partitions go when their transaction ends, so a busy producer is no careless one.
+            if growth == Growth::New {
+                limit.record(client, (ID_BYTES + id.len()) as u64, now.monotonic);
+            }
+        }
+        self.execute(request, None, now);
     }
 
     fn execute(
@@ -230,6 +268,10 @@ impl TransactionShard {
     fn apply(&mut self, record: TransactionRecord, now: CurrentTime) {
         let id = record.transactional_id;
         let deadline = self.deadlines.remove(&id);
+        let bytes =
+            |state: Option<&Arc<TransactionMetadata>>| state.map_or(0, |it| it.memory_bytes(&id));
+        let before = bytes(self.transactions.get(&id));
+        self.charge.replace(before, bytes(record.metadata.as_ref()));
         let Some(metadata) = record.metadata else {
             self.transactions.remove(&id);
             return;
@@ -360,6 +402,9 @@ impl CoordinatorShard for TransactionShard {
     fn handle(&mut self, request: TransactionRequest, now: CurrentTime) {
         match request {
             TransactionRequest::Execute(request) => self.execute(request, None, now),
+            TransactionRequest::Limited(client, request) => {
+                self.execute_within_limit(&client, request, now);
+            }
             TransactionRequest::Describe(id, reply) => {
                 respond(reply, self.transactions.get(&id).cloned());
             }
@@ -378,7 +423,9 @@ impl CoordinatorShard for TransactionShard {
     }
 
     fn reject_write(request: TransactionRequest, error: ErrorCode) -> Option<TransactionRequest> {
-        let TransactionRequest::Execute(request) = request else {
+        let (TransactionRequest::Execute(request) | TransactionRequest::Limited(_, request)) =
+            request
+        else {
             return Some(request);
         };
         respond(request.reply, Err(error));

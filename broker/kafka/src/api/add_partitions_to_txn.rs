@@ -71,7 +71,7 @@ async fn add(
             context
                 .broker
                 .transactions
-                .execute(&transaction.transactional_id, operation)
+                .execute_limited(context.client(), &transaction.transactional_id, operation)
                 .await
         }
         Err(_) => Err(ErrorCode::OperationNotAttempted),

@@ -147,6 +147,17 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn the_rules_for_topics_stay_unless_they_are_named() {
+        let controller = TestController::new(&[]);
+        let rule = ("chronik.topic.rules.max.partitions", Some("5"));
+        for settings in [rule, ("log.retention.ms", Some("1000"))] {
+            assert_eq!(send(&controller, vec![of(4, "", &[settings])]).await, [0]);
+        }
+        let image = controller.image();
+        assert_eq!(image.config(&ConfigResource::BrokerDefault, rule.0), rule.1);
+    }
+
+    #[tokio::test]
     async fn error_paths() {
         let controller = TestController::new(&[]);
         controller.create("t", 1).await;

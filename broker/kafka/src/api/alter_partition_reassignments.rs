@@ -2,6 +2,7 @@
 //! such moves.
 
 use chronik_base::ids::{PartitionIndex, TopicPartition};
+use chronik_config::Settings;
 use chronik_core::metadata::{Command, Image, Move};
 use chronik_protocol::ErrorCode;
 use chronik_protocol::message;
@@ -55,6 +56,7 @@ async fn respond(
     let changes: Vec<Result<Change, ApiError>> = partitions
         .map(|(topic, partition)| {
             plan(
+                controller.settings,
                 &image,
                 &topic.name,
                 partition,
@@ -109,6 +111,7 @@ fn response(
 
 /// Checks one partition, in the same order as Kafka.
 fn plan(
+    settings: &Settings,
     image: &Image,
     topic: &str,
     requested: &ReassignablePartition,
@@ -146,6 +149,8 @@ fn plan(
         );
         return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, message));
     }
+    let rules = settings.topic_rules(image, topic);
+    rules.check_replicas(current, target.len())?;
     // As in Kafka, a later reassignment replaces an earlier one, so the partition epoch is not
     // checked.
     Ok(Change::Begin(Move {

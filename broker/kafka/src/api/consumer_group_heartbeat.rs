@@ -73,7 +73,8 @@ async fn heartbeat(
         context.version,
         &broker.settings.broker(&broker.metadata.image()),
     )?;
-    let heartbeat = |reply| GroupRequest::ConsumerHeartbeat(heartbeat, reply);
+    let heartbeat =
+        |reply| GroupRequest::ConsumerHeartbeat(heartbeat, reply).limited(context.client());
     broker
         .groups
         .request_with_timeout(&request.group_id, heartbeat)

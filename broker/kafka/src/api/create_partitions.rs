@@ -100,6 +100,9 @@ async fn create(
         &controller.metadata.full_disks(),
         requested,
     )?;
+    if let Command::CreatePartitions { assignment, .. } = &command {
+        controller.check_room(image, assignment)?;
+    }
     let deadline = deadline.clone()?;
     if validate_only {
         return Ok(());
@@ -133,6 +136,8 @@ fn plan(
             topic.name, requested.count
         ));
     }
+    let rules = settings.topic_rules(image, &topic.name);
+    rules.check_partitions(requested.count as usize)?;
     let additional = (requested.count - existing) as usize;
     Ok(Command::CreatePartitions {
         topic: topic.id,

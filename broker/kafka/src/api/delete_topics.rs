@@ -97,7 +97,9 @@ async fn respond(
             Err(_) => (selector.name(), selector.id()),
         };
         let allowed = found.and_then(|(name, topic)| {
-            check_partitions_may_change(controller.settings, &image, &name).map(|()| topic)
+            check_partitions_may_change(controller.settings, &image, &name)?;
+            controller.settings.check_not_protected(&image, &name)?;
+            Ok(topic)
         });
         let outcome = match allowed {
             Ok(topic) => delete(controller, topic, &deadline).await,

@@ -1,7 +1,7 @@
 //! DescribeConfigs (KIP-133, KIP-226, KIP-569): the settings of resources, with their sources and
 //! documentation.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use chronik_base::security::acl::AclOperation;
 use chronik_config::ConfigType;
@@ -23,6 +23,7 @@ use crate::authorization::Access;
 use crate::common::configs::{authorize, resource_type};
 use crate::common::controller_client::ControllerClient;
 use crate::common::errors::ApiError;
+use crate::common::long_response::{self, EncodedList, ListMessage, ListResponse, SharedEntries};
 use crate::common::mirrors::mirror_of;
 use crate::common::topics::check_name;
 
@@ -37,17 +38,65 @@ const DYNAMIC_TOPIC_CONFIG: i8 = 1;
 const MIRROR_NAME: &str = "mirror.name";
 /// The documentation of settings without an effect.
 const NO_EFFECT: &str = "Accepted for compatibility with Apache Kafka; has no effect in Chronik.";
+/// A response for more resources than this takes too long for a network thread.
+const MAX_SHORT_RESOURCES: usize = 4;
+
+impl ListMessage for DescribeConfigsResponse {
+    fn bytes_after_list(_version: i16) -> usize {
+        0
+    }
+}
 
 pub async fn handle(
     context: &RequestContext,
     request: DescribeConfigsRequest,
-) -> DescribeConfigsResponse {
-    respond(
-        ControllerClient::new(&context.broker),
-        context.access(),
-        &request,
-        context.version,
-    )
+) -> ListResponse<DescribeConfigsResponse> {
+    let is_long = request.resources.len() > MAX_SHORT_RESOURCES;
+    let built = long_response::build(context, is_long, move |context, results| {
+        let controller = ControllerClient::new(&context.broker);
+        respond(
+            controller,
+            context.access(),
+            &request,
+            context.version,
+            results,
+        );
+    });
+    match built.await {
+        Some(((), results)) => ListResponse::new(DescribeConfigsResponse::default(), results),
+        None => ListResponse::unread(context),
+    }
+}
+
+/// All that the settings in the result for a topic or a group depend on. Most topics have the same
+/// few settings of their own, so their results are computed once, and share their memory.
+#[derive(PartialEq, Eq, Hash)]
+struct Profile<'a> {
+    resource_type: i8,
+    own: Vec<(&'a str, &'a str)>,
+    mirror: Option<&'a str>,
+    keys: Option<&'a [StrBytes]>,
+}
+
+impl<'a> Profile<'a> {
+    /// `None` for other resources, and for invalid ones.
+    fn of(image: &'a Image, requested: &'a DescribeConfigsResource) -> Option<Self> {
+        let name = requested.resource_name.as_str();
+        let (resource, mirror) = match requested.resource_type {
+            resource_type::TOPIC => {
+                let mirror = mirror_of(image, image.topic(name)?.id);
+                (ConfigResource::Topic(name.into()), mirror)
+            }
+            resource_type::GROUP if !name.is_empty() => (ConfigResource::Group(name.into()), None),
+            _ => return None,
+        };
+        Some(Self {
+            resource_type: requested.resource_type,
+            own: image.configs(&resource).collect(),
+            mirror,
+            keys: requested.configuration_keys.as_deref(),
+        })
+    }
 }
 
 fn respond(
@@ -55,7 +104,8 @@ fn respond(
     access: Access<'_>,
     request: &DescribeConfigsRequest,
     version: i16,
-) -> DescribeConfigsResponse {
+    results: &mut EncodedList,
+) {
     let image = controller.metadata.image();
     let builder = EntryBuilder {
         version,
@@ -75,7 +125,15 @@ fn respond(
     };
     let unregistered = request.resources.iter().filter(is_unregistered).count();
     let invalid = |message: String| Err(ApiError::new(ErrorCode::InvalidRequest, message));
-    let result = |requested: &DescribeConfigsResource| {
+    let mut known: HashMap<Profile<'_>, SharedEntries> = HashMap::new();
+    // Duplicate resources are only answered once, so that a short request cannot cause a huge
+    // response.
+    let mut seen = HashSet::new();
+    for requested in &request.resources {
+        let (kind, name) = (requested.resource_type, &requested.resource_name);
+        if !seen.insert((kind, name)) {
+            continue;
+        }
         let found = if has_unknown_type {
             invalid("The request has a resource of an unknown type.".to_owned())
         } else if unregistered > MAX_UNREGISTERED_RESOURCES {
@@ -83,34 +141,36 @@ fn respond(
                 "A request can name {MAX_UNREGISTERED_RESOURCES} groups and client metrics subscriptions, not \
                  {unregistered}."
             ))
+        } else if results.is_full() {
+            invalid(
+                "The response exceeds chronik.response.memory.bytes. Ask for fewer resources at once."
+                    .to_owned(),
+            )
         } else {
-            let (kind, name) = (requested.resource_type, &requested.resource_name);
-            authorize(access, AclOperation::DescribeConfigs, kind, name)
-                .and_then(|()| configs(controller, &image, requested, &builder))
+            authorize(access, AclOperation::DescribeConfigs, kind, name).and_then(|()| {
+                let profile = Profile::of(&image, requested);
+                if let Some(entries) = profile.as_ref().and_then(|it| known.get(it)) {
+                    return Ok(entries.clone());
+                }
+                let entries = results.share(&configs(controller, &image, requested, &builder)?);
+                known.extend(profile.map(|profile| (profile, entries.clone())));
+                Ok(entries)
+            })
         };
         let mut result = message!(DescribeConfigsResult {
-            resource_type: requested.resource_type,
-            resource_name: requested.resource_name.clone(),
+            resource_type: kind,
+            resource_name: name.clone(),
             error_message: Some(StrBytes::default()),
         });
         match found {
-            Ok(configs) => result.configs = configs,
+            Ok(configs) => results.push_with(&result, &configs),
             Err(error) => {
                 result.error_code = error.code.code();
                 result.error_message = Some(error.message_field().unwrap_or_default());
+                results.push(&result);
             }
         }
-        result
-    };
-    // Duplicate resources are only answered once, so that a short request cannot cause a huge
-    // response.
-    let mut seen = HashSet::new();
-    let resources = request.resources.iter();
-    let once = resources
-        .filter(|requested| seen.insert((requested.resource_type, &requested.resource_name)));
-    message!(DescribeConfigsResponse {
-        results: once.map(result).collect()
-    })
+    }
 }
 
 const RESOURCE_TYPES: &[i8] = &[
@@ -265,10 +325,13 @@ impl EntryBuilder {
 
 #[cfg(test)]
 mod tests {
+    use chronik_base::ids::{NodeId, TopicId};
+    use chronik_core::metadata::{Command, NewTopic};
     use chronik_protocol::EncodeResponse;
 
     use super::*;
     use crate::test_controller::TestController;
+    use crate::testing::{TestBroker, decoded};
 
     fn of(kind: i8, name: &str, keys: Option<&[&str]>) -> DescribeConfigsResource {
         message!(DescribeConfigsResource {
@@ -288,7 +351,15 @@ mod tests {
             include_synonyms: true,
             include_documentation: true
         });
-        respond(controller.client(), Access::UNRESTRICTED, &request, version)
+        let mut results = EncodedList::new(version, version >= 4);
+        respond(
+            controller.client(),
+            Access::UNRESTRICTED,
+            &request,
+            version,
+            &mut results,
+        );
+        ListResponse::new(DescribeConfigsResponse::default(), results).decoded()
     }
 
     #[tokio::test]
@@ -361,6 +432,91 @@ mod tests {
             );
             assert_eq!(response.results[0].error_message.as_deref(), Some(""));
         }
+    }
+
+    #[tokio::test]
+    async fn resources_that_share_their_settings_get_the_same_results_as_alone() {
+        let controller = TestController::new(&[]);
+        for (name, retention) in [("a", None), ("b", Some("1")), ("c", None), ("d", Some("2"))] {
+            let own = retention.map(|it: &str| ("retention.ms".to_owned(), it.to_owned()));
+            let topic = NewTopic {
+                name: name.to_owned(),
+                id: TopicId::random(),
+                assignment: vec![vec![NodeId::FIRST]],
+                configs: own.into_iter().collect(),
+            };
+            controller.apply(Command::CreateTopic(topic)).await;
+        }
+        controller.create("e", 1).await;
+        let mut resources = ["a", "b", "c", "d", "none"]
+            .map(|name| of(2, name, None))
+            .to_vec();
+        resources.push(of(2, "e", Some(&["retention.ms"])));
+        resources.extend(["a", "b", ""].map(|name| of(32, name, None)));
+        for version in 1..=4 {
+            let alone = |it: &DescribeConfigsResource| {
+                send(&controller, vec![it.clone()], version)
+                    .results
+                    .remove(0)
+            };
+            let expected: Vec<_> = resources.iter().map(alone).collect();
+            assert_eq!(
+                send(&controller, resources.clone(), version).results,
+                expected
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn a_response_stays_within_the_memory_for_responses() {
+        const MEMORY_BYTES: usize = 8 << 20;
+        let test = TestBroker::with(&[("chronik.response.memory.bytes", "8388608")]);
+        let context = test.context::<DescribeConfigsRequest>(4);
+        let describe = async |resources| {
+            let request = message!(DescribeConfigsRequest {
+                resources,
+                include_synonyms: true,
+                include_documentation: true,
+            });
+            let body = handle(&context, request)
+                .await
+                .encode(4)
+                .expect("it is valid");
+            let used = test.broker.response_memory.usage().used_bytes;
+            (
+                decoded::<DescribeConfigsResponse>(&body, 4).results,
+                body.len(),
+                used,
+            )
+        };
+        let groups = || (0..4000).map(|number| format!("g{number}"));
+        let (results, len, used) = describe(groups().map(|it| of(32, &it, None)).collect()).await;
+        assert!(results.iter().all(|it| it.configs.len() == 21));
+        assert!(
+            len > MEMORY_BYTES && (1..MEMORY_BYTES / 4).contains(&used),
+            "{len} {used}"
+        );
+
+        // A key that is unique keeps the results from being shared.
+        let mut keys: Vec<&str> = results[0]
+            .configs
+            .iter()
+            .map(|it| it.name.as_str())
+            .collect();
+        let names: Vec<String> = groups().collect();
+        keys.push("");
+        let unshared = names.iter().map(|name| {
+            keys[21] = name;
+            of(32, name, Some(&keys))
+        });
+        let (results, _, used) = describe(unshared.collect()).await;
+        assert_eq!(used, test.broker.response_memory.max_reservation());
+        assert_eq!((results.len(), results[0].configs.len()), (4000, 21));
+        let refusal = results[3999].error_message.as_deref().unwrap_or_default();
+        assert!(
+            refusal.contains("chronik.response.memory.bytes"),
+            "{refusal}"
+        );
     }
 
     #[tokio::test]

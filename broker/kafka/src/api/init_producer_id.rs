@@ -61,7 +61,8 @@ async fn init(
         producer: (claimed != NO_PRODUCER).then_some(claimed),
         timeout_ms: request.transaction_timeout_ms,
     };
-    let response = broker.transactions.execute(transactional_id, operation);
+    let response =
+        (broker.transactions).execute_limited(context.client(), transactional_id, operation);
     Ok(response.await?.producer)
 }
 

@@ -31,7 +31,9 @@ pub async fn handle(context: &RequestContext, request: JoinGroupRequest) -> Join
         Ok(join) => {
             let group = Arc::clone(&join.group);
             coordinator
-                .request_until_shutdown(&group, |reply| GroupRequest::Join(join, reply))
+                .request_until_shutdown(&group, |reply| {
+                    GroupRequest::Join(join, reply).limited(context.client())
+                })
                 .await
         }
         Err(error) => Err(error),

@@ -3,6 +3,7 @@
 
 use std::cell::LazyCell;
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use chronik_coordinator::OFFSETS_TOPIC;
 use chronik_core::metadata::{Image, Node, PartitionRegistration, Topic};
 use chronik_protocol::message;
 use chronik_protocol::{ErrorCode, StrBytes, Uuid};
+use kafka_wire::metadata_request::MetadataRequestTopic;
 use kafka_wire::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
@@ -24,6 +26,7 @@ use crate::authorization::Access;
 use crate::common::controller_client::{ControllerClient, RequestDeadline};
 use crate::common::group_requests::topic;
 use crate::common::listener_view::ListenerView;
+use crate::common::long_response::{self, EncodedList, ListMessage, ListResponse};
 use crate::common::mirrors::ReservedNames;
 use crate::common::topics::{check_name, create_if_missing, is_internal};
 
@@ -36,12 +39,30 @@ const CREATE_TIMEOUT: Duration = Duration::from_secs(5);
 /// First version whose clients know `ListenerNotFound`.
 const LISTENER_NOT_FOUND_VERSION: i16 = 6;
 
+/// A response with more topics and partitions than this takes too long for a network thread. Each
+/// takes half a microsecond, and about 40 bytes.
+const MAX_SHORT_ENTRIES: usize = 1000;
+
+impl ListMessage for MetadataResponse {
+    fn bytes_after_list(version: i16) -> usize {
+        let cluster_operations = if (8..=10).contains(&version) { 4 } else { 0 };
+        let error_code = if version >= 13 { 2 } else { 0 };
+        cluster_operations + error_code
+    }
+}
+
 /// Creates missing topics if that is enabled. As in Kafka, they only appear in the next response.
-pub async fn handle(context: &RequestContext, request: MetadataRequest) -> MetadataResponse {
+pub async fn handle(
+    context: &RequestContext,
+    request: MetadataRequest,
+) -> ListResponse<MetadataResponse> {
     let controller = ControllerClient::with_quota(context);
-    let image = controller.metadata.image();
+    let request = Arc::new(request);
+    let built = build(context, Arc::clone(&request), None, HashSet::new());
+    let Some(((mut response, image), topics)) = built.await else {
+        return ListResponse::unread(context);
+    };
     let (access, view) = (context.access(), ListenerView::new(context, &image));
-    let mut response = respond(controller, access, view, &request, context.version);
     // Producers name their topics. librdkafka's admin client names none before it asks all brokers.
     let names_topics = request.topics.as_ref().is_some_and(|it| !it.is_empty());
     if names_topics && context.session.is_librdkafka.load(Ordering::Relaxed) {
@@ -53,11 +74,13 @@ pub async fn handle(context: &RequestContext, request: MetadataRequest) -> Metad
             .brokers
             .extend(brokers(view, context.version, is_listed));
     }
+    let response = ListResponse::new(response, topics);
     if context.session.is_admin_port {
         return response;
     }
     let deadline = RequestDeadline::after(CREATE_TIMEOUT);
     let missing = topics_to_create(controller, access, &image, &request, context.version);
+    let mut forbidden = HashSet::new();
     for name in &missing {
         if deadline.has_passed() {
             break;
@@ -66,17 +89,82 @@ pub async fn handle(context: &RequestContext, request: MetadataRequest) -> Metad
             // The group coordinator creates this topic when it looks up a group.
             let lookup = context.broker.groups.runtime.find_coordinator("");
             deadline.wait_for(lookup).await;
-        } else if let Err(error) = create_if_missing(controller, name, deadline).await
-            && let Some(line) = CREATE_FAILURES.line()
-        {
+        } else if let Err(error) = create_if_missing(controller, name, deadline).await {
             let (code, message) = (error.code, error.message);
-            tracing::warn!(topic = %name, ?code, message, left_out = line.left_out(), "failed to create a topic");
+            if code == ErrorCode::PolicyViolation {
+                forbidden.insert((*name).to_owned());
+            }
+            if let Some(line) = CREATE_FAILURES.line() {
+                tracing::warn!(topic = %name, ?code, message, left_out = line.left_out(), "failed to create a topic");
+            }
         }
     }
     if !missing.is_empty() {
         deadline.wait_until_applied(&context.broker).await;
     }
-    response
+    if forbidden.is_empty() {
+        return response;
+    }
+    // Otherwise the client would wait for these topics. The first list frees its memory before.
+    let message = response.into_message();
+    match build(
+        context,
+        Arc::clone(&request),
+        Some(Arc::clone(&image)),
+        forbidden,
+    )
+    .await
+    {
+        Some((_, topics)) => ListResponse::new(message, topics),
+        None => ListResponse::unread(context),
+    }
+}
+
+/// Describes the topics in `image`, or else in the one that is current when their turn has come, and
+/// returns that too. The `forbidden` ones get POLICY_VIOLATION.
+async fn build(
+    context: &RequestContext,
+    request: Arc<MetadataRequest>,
+    image: Option<Arc<Image>>,
+    forbidden: HashSet<String>,
+) -> Option<((MetadataResponse, Arc<Image>), EncodedList)> {
+    let is_long = is_long(&context.broker.metadata.image(), &request, context.version);
+    long_response::build(context, is_long, move |context, topics| {
+        let controller = ControllerClient::new(&context.broker);
+        let image = image.clone().unwrap_or_else(|| controller.metadata.image());
+        let (access, view) = (context.access(), ListenerView::new(context, &image));
+        let add = &mut |mut topic: MetadataResponseTopic| {
+            let name = topic.name.as_ref().filter(|_| !forbidden.is_empty());
+            if name.is_some_and(|name| forbidden.contains(name.as_str())) {
+                topic.error_code = ErrorCode::PolicyViolation.code();
+            }
+            topics.push(&topic);
+        };
+        let response = respond(controller, access, view, &request, context.version, add);
+        (response, image)
+    })
+    .await
+}
+
+/// The topics that the request names. `None` stands for all, as does an empty list in version 0.
+fn named_topics(request: &MetadataRequest, version: i16) -> Option<&[MetadataRequestTopic]> {
+    let named = request.topics.as_deref();
+    named.filter(|named| version > 0 || !named.is_empty())
+}
+
+fn is_long(image: &Image, request: &MetadataRequest, version: i16) -> bool {
+    let mut entries = 0;
+    let mut exceeds_with = |topic: Option<&Arc<Topic>>| {
+        entries += 1 + topic.map_or(0, |topic| topic.partitions.len());
+        entries > MAX_SHORT_ENTRIES
+    };
+    let Some(named) = named_topics(request, version) else {
+        return image.topics().map(Some).any(exceeds_with);
+    };
+    named.iter().any(|it| {
+        let name = it.name.as_deref().unwrap_or_default();
+        exceeds_with(topic(image, name, it.topic_id, !it.topic_id.is_zero()).ok())
+    })
 }
 
 /// Whether the request and the settings ask for missing topics to be created.
@@ -128,15 +216,17 @@ fn topics_to_create<'a>(
         .collect()
 }
 
+/// Gives the topics to `add`, one by one, and returns the rest of the response.
 fn respond(
     controller: ControllerClient<'_>,
     access: Access<'_>,
     view: ListenerView<'_>,
     request: &MetadataRequest,
     version: i16,
+    add: &mut dyn FnMut(MetadataResponseTopic),
 ) -> MetadataResponse {
     if let Some(code) = request_error(request, version) {
-        return rejected(request, code, version);
+        return rejected(request, code, version, add);
     }
     let image = view.image;
     let builder = ResponseBuilder {
@@ -146,20 +236,14 @@ fn respond(
         version,
         with_operations: request.include_topic_authorized_operations,
     };
-    // In version 0, an empty list stands for all topics.
-    let named = request
-        .topics
-        .as_ref()
-        .filter(|named| version > 0 || !named.is_empty());
-    let topics = match named {
+    match named_topics(request, version) {
         None => image
             .topics()
             .filter(|topic| access.allows(AclOperation::Describe, Resource::Topic(&topic.name)))
-            .map(|topic| builder.topic(topic))
-            .collect(),
+            .for_each(|topic| add(builder.topic(topic))),
         Some(named) => {
             let mut seen = HashSet::new();
-            let once = |topic: &&kafka_wire::metadata_request::MetadataRequestTopic| {
+            let once = |topic: &&MetadataRequestTopic| {
                 seen.insert((
                     topic.topic_id,
                     topic.name.clone().filter(|_| topic.topic_id.is_zero()),
@@ -168,13 +252,11 @@ fn respond(
             named
                 .iter()
                 .filter(once)
-                .map(|topic| builder.requested_topic(topic))
-                .collect()
+                .for_each(|topic| add(builder.requested_topic(topic)));
         }
-    };
+    }
     let mut response = message!(MetadataResponse {
-        brokers: brokers(view, version, |node| !node.fenced),
-        topics
+        brokers: brokers(view, version, |node| !node.fenced)
     });
     if version >= 1 {
         response.controller_id = view.controller_id(controller.metadata.leader());
@@ -205,7 +287,12 @@ fn request_error(request: &MetadataRequest, version: i16) -> Option<ErrorCode> {
         .then_some(ErrorCode::UnknownServerError)
 }
 
-fn rejected(request: &MetadataRequest, code: ErrorCode, version: i16) -> MetadataResponse {
+fn rejected(
+    request: &MetadataRequest,
+    code: ErrorCode,
+    version: i16,
+    add: &mut dyn FnMut(MetadataResponseTopic),
+) -> MetadataResponse {
     let topics = request.topics.iter().flatten().map(|topic| {
         message!(MetadataResponseTopic {
             error_code: code.code(),
@@ -213,9 +300,8 @@ fn rejected(request: &MetadataRequest, code: ErrorCode, version: i16) -> Metadat
             topic_id: topic.topic_id,
         })
     });
-    let mut response = message!(MetadataResponse {
-        topics: topics.collect()
-    });
+    topics.for_each(add);
+    let mut response = MetadataResponse::default();
     if version >= 13 {
         response.error_code = code.code();
     }
@@ -254,10 +340,7 @@ struct ResponseBuilder<'a> {
 }
 
 impl ResponseBuilder<'_> {
-    fn requested_topic(
-        &self,
-        requested: &kafka_wire::metadata_request::MetadataRequestTopic,
-    ) -> MetadataResponseTopic {
+    fn requested_topic(&self, requested: &MetadataRequestTopic) -> MetadataResponseTopic {
         let (image, access) = (self.view.image, self.access);
         if !requested.topic_id.is_zero() {
             let topic = topic(image, "", requested.topic_id, true).and_then(|topic| {
@@ -366,8 +449,8 @@ mod tests {
     use chronik_base::ids::TopicId;
     use chronik_core::metadata::{Command, MetadataPlane, NewTopic};
     use chronik_protocol::EncodeResponse;
+    use futures::FutureExt as _;
     use kafka_wire::ApiVersionsRequest;
-    use kafka_wire::metadata_request::MetadataRequestTopic;
 
     use super::*;
     use crate::api::api_versions;
@@ -392,14 +475,25 @@ mod tests {
         topics: Option<Vec<MetadataRequestTopic>>,
         version: i16,
     ) -> MetadataResponse {
-        let request = message!(MetadataRequest { topics });
-        respond(
+        whole_response(controller, &message!(MetadataRequest { topics }), version)
+    }
+
+    fn whole_response(
+        controller: &TestController,
+        request: &MetadataRequest,
+        version: i16,
+    ) -> MetadataResponse {
+        let mut topics = Vec::new();
+        let mut response = respond(
             controller.client(),
             Access::UNRESTRICTED,
             ListenerView::unnamed(&controller.image()),
-            &request,
+            request,
             version,
-        )
+            &mut |topic| topics.push(topic),
+        );
+        response.topics = topics;
+        response
     }
 
     fn topic_errors(response: &MetadataResponse) -> Vec<(Option<&str>, i16)> {
@@ -519,7 +613,7 @@ mod tests {
         let since = tokio::time::Instant::now();
         let response = handle(&broker.context::<MetadataRequest>(4), request).await;
         assert_eq!(since.elapsed().as_secs(), CREATE_TIMEOUT.as_secs());
-        assert_eq!(response.topics.len(), 3);
+        assert_eq!(response.decoded().topics.len(), 3);
     }
 
     #[tokio::test]
@@ -570,12 +664,66 @@ mod tests {
             });
             api_versions::handle(&context, versions).await;
             let response = handle(&context, message!(MetadataRequest { topics })).await;
+            let response = response.decoded();
             assert_eq!(response.brokers.len(), usize::from(is_listed), "{software}");
             assert_eq!(response.controller_id, -1);
             for topic in response.topics {
                 assert_eq!(topic.partitions[0].leader_id, -1);
             }
         }
+    }
+
+    #[tokio::test]
+    async fn a_long_response_passes_consumers_and_holds_its_memory_until_it_is_sent() {
+        let test = TestBroker::start();
+        test.node.create("t", 1);
+        let (memory, context) = (
+            &test.broker.response_memory,
+            test.context::<MetadataRequest>(9),
+        );
+        let free = memory.available();
+        let ask = |count: usize| {
+            let topics = (0..count).map(|number| named(&format!("topic-{number:0100}")));
+            let request = message!(MetadataRequest {
+                topics: Some(topics.chain([named("t")]).collect()),
+                allow_auto_topic_creation: false,
+            });
+            Box::pin(handle(&context, request))
+        };
+        let mut others = memory.reservation();
+        others.wait_for(usize::MAX).await;
+        let short = ask(MAX_SHORT_ENTRIES - 2).now_or_never();
+        assert!(short.is_some(), "it needs neither a thread nor memory");
+
+        let passing = ask(MAX_SHORT_ENTRIES).await;
+        assert_eq!(passing.decoded().topics.len(), MAX_SHORT_ENTRIES + 1);
+
+        let mut lists = memory.reservation();
+        lists.wait_for_list(memory.available() / 2).await;
+        let mut long = ask(MAX_SHORT_ENTRIES);
+        while memory.usage().waiting == 0 {
+            assert!(long.as_mut().now_or_never().is_none());
+            tokio::task::yield_now().await;
+        }
+        assert!(others.is_contended() && lists.is_contended());
+        drop((others, lists));
+        let body = long.await.encode(9).expect("it is valid");
+        assert!(free - memory.available() > 100 * MAX_SHORT_ENTRIES);
+        let response: MetadataResponse = crate::testing::decoded(&body, 9);
+        assert_eq!(response.topics.len(), MAX_SHORT_ENTRIES + 1);
+        assert_eq!(response.topics[MAX_SHORT_ENTRIES].partitions.len(), 1);
+        drop(body);
+        assert_eq!(memory.available(), free);
+
+        context.session.has_ended.store(true, Ordering::Relaxed);
+        let unread = ask(MAX_SHORT_ENTRIES).now_or_never();
+        assert!(
+            unread
+                .expect("nothing is built")
+                .decoded()
+                .topics
+                .is_empty()
+        );
     }
 
     #[tokio::test]
@@ -599,20 +747,20 @@ mod tests {
                 include_cluster_authorized_operations: true,
                 include_topic_authorized_operations: true,
             });
-            let response = respond(
-                controller.client(),
-                Access::UNRESTRICTED,
-                ListenerView::unnamed(&controller.image()),
-                &request,
-                version,
-            );
+            let response = whole_response(&controller, &request, version);
             assert_eq!(
                 response.topics[0].topic_authorized_operations == 0b1101_1111_1000,
                 version >= 8
             );
-            response
-                .encode(version)
-                .unwrap_or_else(|error| panic!("v{version}: {error}"));
+            let mut head = response.clone();
+            let mut topics = long_response::EncodedList::new(version, version >= 9);
+            for topic in std::mem::take(&mut head.topics) {
+                topics.push(&topic);
+            }
+            let in_parts = ListResponse::new(head, topics).encode(version);
+            let [in_parts, whole] = [in_parts, response.encode(version)]
+                .map(|body| body.unwrap_or_else(|error| panic!("v{version}: {error}")));
+            assert_eq!(in_parts.to_bytes(), whole.to_bytes(), "v{version}");
         }
     }
 }

@@ -95,6 +95,7 @@ use kafka_wire::KafkaRequest;
 use self::produce::DelayedProduce;
 use crate::api_spec::{APIS, ApiSpec, find};
 use crate::authorization::denial;
+use crate::common::long_response::ListResponse;
 use crate::diagnostics::Diagnostics;
 use crate::request_handler::{ApiRequest, ApiRequestHandler, ApiResponse, StartedRequest};
 use crate::throttling::ThrottledResponse;
@@ -321,6 +322,12 @@ static TOO_LONG_RESPONSES: RateLimitedLog = RateLimitedLog::new("responses that 
 
 /// The longest body that fits into a frame with its header.
 const MAX_RESPONSE_BYTES: usize = i32::MAX as usize - 16;
+
+impl<M: ThrottledResponse> ThrottledResponse for ListResponse<M> {
+    fn set_throttle_time_ms(&mut self, throttle_time_ms: i32) {
+        self.message.set_throttle_time_ms(throttle_time_ms);
+    }
+}
 
 /// Encodes the response of a handler, with its throttle time.
 fn encode(

@@ -30,7 +30,7 @@ pub async fn handle(
             .broker
             .groups
             .request_with_timeout(&request.group_id, |reply| {
-                GroupRequest::CommitOffsets(commit, reply)
+                GroupRequest::CommitOffsets(commit, reply).limited(context.client())
             })
             .await?
     };

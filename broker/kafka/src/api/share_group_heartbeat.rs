@@ -51,7 +51,7 @@ async fn heartbeat(
     let response = context
         .broker
         .share_groups
-        .heartbeat(group, heartbeat)
+        .heartbeat(group, heartbeat, context.client())
         .await?;
     let assignment = response.assignment.map(|assignment| {
         let topics = assignment.into_iter().map(|(topic, partitions)| {

@@ -27,7 +27,9 @@ pub async fn handle(context: &RequestContext, request: SyncGroupRequest) -> Sync
             let response = context
                 .broker
                 .groups
-                .request_until_shutdown(&group, |reply| GroupRequest::Sync(sync, reply));
+                .request_until_shutdown(&group, |reply| {
+                    GroupRequest::Sync(sync, reply).limited(context.client())
+                });
             response.await.map_err(while_loading)
         }
         Err(error) => Err(error),

@@ -37,7 +37,10 @@ pub async fn handle(
         let group = joinable_group(&request.group_id)?;
         let commit = commit_request(&plain, offsets, context.version >= TOPIC_IDS_VERSION)?;
         let transaction = join_transaction(context, &request).await?;
-        let commit = |reply| GroupRequest::CommitTransactionalOffsets(commit, transaction, reply);
+        let commit = |reply| {
+            GroupRequest::CommitTransactionalOffsets(commit, transaction, reply)
+                .limited(context.client())
+        };
         context
             .broker
             .groups

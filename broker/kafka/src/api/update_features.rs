@@ -125,7 +125,7 @@ fn check(image: &Image, update: &FeatureUpdateKey) -> Result<Option<FeatureUpdat
     };
     match image.check_feature_update(update) {
         Ok(()) => Ok(Some(update)),
-        Err(Refused::UnsupportedFeatureLevel) => refuse_level(0, feature.max_level()),
+        Err(Refused::UnsupportedFeatureLevel) => refuse_level(0, image.max_feature_level(feature)),
         Err(Refused::ClusterVersionTooOld) => {
             refuse("The feature needs a newer cluster version: run `chronik cluster upgrade`.")
         }

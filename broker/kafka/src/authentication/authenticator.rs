@@ -7,6 +7,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
+use chronik_base::security::Groups;
 use chronik_base::security::sasl::{
     Authenticated, Exchange, FailureCause, LoginFailure, SaslContext, SaslMechanism, Step,
 };
@@ -40,6 +41,7 @@ enum State {
 #[derive(Debug)]
 pub(super) struct Login {
     pub(super) user: String,
+    pub(super) groups: Groups,
     mechanism: SaslMechanism,
     pub(super) expires_at: Option<Instant>,
 }
@@ -152,6 +154,7 @@ impl Authenticator {
         let lifetime = lifetime.map(|lifetime| lifetime.min(MAX_SESSION_LIFETIME));
         self.login = Some(Login {
             user: done.user,
+            groups: done.groups,
             mechanism,
             expires_at: lifetime.map(|lifetime| Instant::now() + lifetime),
         });

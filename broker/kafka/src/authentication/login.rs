@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::security::Principal;
+use chronik_base::security::{Identity, Principal};
 use chronik_core::metadata::ListenerId;
 use chronik_protocol::{DecodeRequest, EncodeResponse, RequestHeader};
 use kafka_wire::{ApiVersionsRequest, SaslAuthenticateRequest, SaslHandshakeRequest};
@@ -61,10 +61,12 @@ impl SaslAcceptor {
             has_bare_tokens: false,
         };
         let timeout = LOGIN_TIMEOUT + self.config.failure_delay;
-        let principal = tokio::time::timeout(timeout, driver.run())
-            .await
-            .map_err(|_| AuthenticationError::TimedOut(LOGIN_TIMEOUT))??;
+        let Identity { principal, groups } =
+            tokio::time::timeout(timeout, driver.run())
+                .await
+                .map_err(|_| AuthenticationError::TimedOut(LOGIN_TIMEOUT))??;
         let mut session = Session::new(listener, peer, principal);
+        session.set_groups(groups);
         session.is_librdkafka = driver.is_librdkafka.into();
         if let (Some(diagnostics), Some(software)) = (&self.broker.diagnostics, driver.software) {
             session.track(diagnostics).set_software(software);
@@ -113,7 +115,7 @@ impl Request {
 }
 
 impl<'a> LoginDriver<'a> {
-    async fn run(&mut self) -> Result<Principal, CloseReason> {
+    async fn run(&mut self) -> Result<Identity, CloseReason> {
         for _ in 0..MAX_FRAMES {
             let (frame, _permit) = self.read_frame().await?;
             if self.has_bare_tokens {
@@ -122,7 +124,10 @@ impl<'a> LoginDriver<'a> {
                 self.answer_request(frame).await?;
             }
             if let Some(login) = self.authenticator.login() {
-                return Ok(Principal::user(&login.user));
+                return Ok(Identity {
+                    principal: Principal::user(&login.user),
+                    groups: login.groups.clone(),
+                });
             }
         }
         Err(AuthenticationError::TooManyRequests.into())

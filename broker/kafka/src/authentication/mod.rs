@@ -3,15 +3,15 @@
 //! `login` runs on a new connection, before any other request is read. `reauthentication` renews or
 //! ends the session later. Both pass the client's messages to an `Authenticator`, which drives the
 //! mechanisms of `security::sasl`. `jwks` downloads the keys that sign tokens. `web_login` checks the
-//! passwords and tokens of browsers, and `id_token` those of single sign-on.
+//! passwords and tokens of browsers, and `single_sign_on` those of single sign-on.
 
 mod address_locks;
 mod audit;
 mod authenticator;
-mod id_token;
 mod jwks;
 mod login;
 mod reauthentication;
+mod single_sign_on;
 #[cfg(test)]
 mod tests;
 mod web_login;
@@ -23,10 +23,10 @@ use chronik_config::SaslConfig;
 use tokio::sync::Semaphore;
 
 use self::address_locks::AddressLocks;
-pub use self::id_token::ProviderTokens;
 use self::jwks::SigningKeys;
 use self::login::MAX_LARGE_FRAMES;
 pub(super) use self::reauthentication::Reauthentication;
+pub use self::single_sign_on::{Grant, ProviderTokens, SignedToken};
 pub use self::web_login::{WebAuthenticator, WebLogin, WebLoginError};
 use crate::Broker;
 use crate::metrics::ListenerMetrics;

@@ -14,6 +14,7 @@ use super::authenticator::{Authenticator, Reply, for_version};
 use crate::api_spec::{ApiSpec, SASL_AUTHENTICATE_KEY, SASL_HANDSHAKE_KEY};
 use crate::close_reason::{AuthenticationError, CloseReason};
 use crate::request_handler::{ApiResponse, ResponseFuture};
+use crate::session::Session;
 
 /// The shortest time between two re-authentications. Otherwise a client could keep the broker busy
 /// with hashing.
@@ -45,6 +46,7 @@ impl Reauthentication {
     /// re-authentication, and `None` if it is for the request handler.
     pub(crate) fn intercept(
         &self,
+        session: &Arc<Session>,
         api: &'static ApiSpec,
         version: i16,
         body: &Bytes,
@@ -58,8 +60,13 @@ impl Reauthentication {
                 return Err(AuthenticationError::UnexpectedRequest(api).into());
             }
             let request: SaslAuthenticateRequest = state.decode(api, version, body)?;
+            let session = Arc::clone(session);
             return Ok(Some(Box::pin(async move {
                 let reply = state.authenticator.authenticate(request.auth_bytes).await;
+                // All earlier requests were answered before the handshake.
+                if let Some(login) = state.authenticator.login() {
+                    session.set_groups(login.groups.clone());
+                }
                 let reply = reply.map(|response| for_version(response, version));
                 api_response(reply, version)
             })));

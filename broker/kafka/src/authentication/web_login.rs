@@ -6,15 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::io::http::HttpClient;
-use chronik_base::security::Principal;
-use chronik_base::security::jwt::JwtError;
-use chronik_base::security::sasl::{Exchange, FailureCause, SaslContext, SaslMechanism, Step};
+use chronik_base::security::sasl::{
+    Authenticated, Exchange, FailureCause, LoginFailure, SaslContext, SaslMechanism, Step,
+};
 use chronik_base::security::scram::{ScramAlteration, ScramCredential, ScramMechanism, ScramUsers};
+use chronik_base::security::{Identity, Principal};
 use chronik_config::{JwksEndpoint, JwksTrust};
 use hyper::Uri;
 
 use super::audit::LoginAttempt;
-use super::{ProviderTokens, SaslAcceptor, jwks};
+use super::{SaslAcceptor, jwks};
 
 /// The SCRAM credentials of a user, one for each mechanism.
 type UserCredentials = [Option<Arc<ScramCredential>>; 2];
@@ -22,7 +23,7 @@ type UserCredentials = [Option<Arc<ScramCredential>>; 2];
 /// A login that has succeeded.
 #[derive(Clone)]
 pub struct WebLogin {
-    pub principal: Principal,
+    pub identity: Identity,
     /// For how long the token is valid.
     pub valid_for: Option<Duration>,
     /// The credentials that the user had when the password was checked.
@@ -32,7 +33,7 @@ pub struct WebLogin {
 impl WebLogin {
     /// Whether the user's password has been changed or deleted since.
     pub fn is_revoked(&self, users: &ScramUsers) -> bool {
-        let current = || credentials_of(users, self.principal.name());
+        let current = || credentials_of(users, self.identity.principal.name());
         self.credentials.as_ref().is_some_and(|it| *it != current())
     }
 }
@@ -80,7 +81,7 @@ impl WebAuthenticator {
             let _turn = self.0.hashing.lock(address).await;
             self.0.broker.offload.passwords.run(check).await
         };
-        self.finish(Some(mechanism), step, Some(credentials), address)
+        self.finish(mechanism, step, Some(credentials), address)
             .await
     }
 
@@ -97,35 +98,7 @@ impl WebAuthenticator {
         let step = self
             .0
             .step(Exchange::new(mechanism), message.into(), peer(address));
-        self.finish(Some(mechanism), step.await, None, address)
-            .await
-    }
-
-    /// Checks the tokens with which an OpenID provider has answered a login. The listener then checks the
-    /// ID token if it accepts that token's audience, because some providers' access tokens are opaque.
-    /// Otherwise it checks the access token.
-    pub async fn check_provider_tokens(
-        &self,
-        tokens: &ProviderTokens<'_>,
-        address: IpAddr,
-    ) -> Result<WebLogin, WebLoginError> {
-        let audiences = &self.0.config.token_rules.audiences;
-        let token = if audiences.is_empty() || audiences.iter().any(|it| it == tokens.client_id) {
-            tokens.id_token
-        } else {
-            tokens.access_token
-        };
-        let cause = match self.0.check_id_token(tokens).await {
-            Ok(()) if token.split('.').count() == 3 => {
-                return self.check_token(token, address).await;
-            }
-            Ok(()) => FailureCause::Token(JwtError::Malformed(
-                "the provider's access tokens are opaque; add console_oidc_client_id to sasl.oauthbearer.expected.audience, so that its ID tokens count",
-            )),
-            Err(cause) => cause,
-        };
-        let (mechanism, failed) = (SaslMechanism::OAuthBearer, Step::Failed(cause.into()));
-        self.finish(Some(mechanism), failed, None, address).await
+        self.finish(mechanism, step.await, None, address).await
     }
 
     /// A client for a URL of the identity provider. It trusts the same CAs as the download of the keys.
@@ -144,41 +117,62 @@ impl WebAuthenticator {
         address: IpAddr,
     ) -> Result<WebLogin, WebLoginError> {
         let cause = FailureCause::MechanismNotEnabled(mechanism.name().to_owned());
-        self.finish(None, Step::Failed(cause.into()), None, address)
-            .await
+        Err(self.refuse(None, cause.into(), address).await)
     }
 
     async fn finish(
         &self,
-        mechanism: Option<SaslMechanism>,
+        mechanism: SaslMechanism,
         step: Step,
         credentials: Option<UserCredentials>,
         address: IpAddr,
     ) -> Result<WebLogin, WebLoginError> {
-        let attempt = LoginAttempt {
+        match step {
+            Step::Authenticated(done) => Ok(self.accept(mechanism, done, credentials, address)),
+            Step::Failed(failure) => Err(self.refuse(Some(mechanism), failure, address).await),
+            Step::Challenge { .. } => unreachable!("PLAIN and OAUTHBEARER have one step"),
+        }
+    }
+
+    pub(super) fn accept(
+        &self,
+        mechanism: SaslMechanism,
+        done: Authenticated,
+        credentials: Option<UserCredentials>,
+        address: IpAddr,
+    ) -> WebLogin {
+        self.attempt(Some(mechanism), address).succeeded(&done.user);
+        WebLogin {
+            identity: Identity {
+                principal: Principal::user(&done.user),
+                groups: done.groups,
+            },
+            valid_for: done.valid_for_ms.map(Duration::from_millis),
+            credentials,
+        }
+    }
+
+    pub(super) async fn refuse(
+        &self,
+        mechanism: Option<SaslMechanism>,
+        failure: LoginFailure,
+        address: IpAddr,
+    ) -> WebLoginError {
+        self.attempt(mechanism, address).failed(&failure);
+        if failure.cause.is_undecided() {
+            return WebLoginError::Undecided;
+        }
+        tokio::time::sleep(self.0.config.failure_delay).await;
+        WebLoginError::Refused
+    }
+
+    fn attempt(&self, mechanism: Option<SaslMechanism>, address: IpAddr) -> LoginAttempt<'_> {
+        LoginAttempt {
             acceptor: &self.0,
             peer: peer(address),
             mechanism,
             is_reauthentication: false,
-        };
-        let failure = match step {
-            Step::Authenticated(done) => {
-                attempt.succeeded(&done.user);
-                return Ok(WebLogin {
-                    principal: Principal::user(&done.user),
-                    valid_for: done.valid_for_ms.map(Duration::from_millis),
-                    credentials,
-                });
-            }
-            Step::Failed(failure) => failure,
-            Step::Challenge { .. } => unreachable!("PLAIN and OAUTHBEARER have one step"),
-        };
-        attempt.failed(&failure);
-        if failure.cause.is_undecided() {
-            return Err(WebLoginError::Undecided);
         }
-        tokio::time::sleep(self.0.config.failure_delay).await;
-        Err(WebLoginError::Refused)
     }
 }
 

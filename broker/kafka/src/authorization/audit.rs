@@ -4,9 +4,9 @@
 
 use std::net::IpAddr;
 
-use chronik_base::security::Principal;
 use chronik_base::security::acl::AclOperation;
 use chronik_base::security::authorizer::{Authorizer, Resource, Rule};
+use chronik_base::security::{Groups, Principal};
 use tracing::Level;
 
 use super::shortened;
@@ -39,7 +39,13 @@ impl<'a> From<&'a RequestContext> for Requester<'a> {
 
 impl Requester<'_> {
     /// Decides for a request that is not Kafka's. With `is_attempt`, a denial is counted and logged.
-    pub fn may(self, operation: AclOperation, resource: Resource<'_>, is_attempt: bool) -> bool {
+    pub fn may(
+        self,
+        groups: &Groups,
+        operation: AclOperation,
+        resource: Resource<'_>,
+        is_attempt: bool,
+    ) -> bool {
         let Some(config) = &self.broker.settings.config().authorizer else {
             return true;
         };
@@ -48,6 +54,7 @@ impl Requester<'_> {
             config,
             acls: image.acls(),
             principal: self.principal,
+            groups,
             address: self.address,
         };
         let rule = authorizer.decide(operation, resource);

@@ -5,9 +5,11 @@
 mod audit;
 pub(super) mod operations;
 
+use std::hash::BuildHasher as _;
 use std::sync::Arc;
 
 use chronik_base::ids::TopicId;
+use chronik_base::security::Groups;
 use chronik_base::security::acl::{AclOperation, Acls, ResourceType};
 use chronik_base::security::authorizer::{Authorizer, AuthorizerConfig, Resource};
 use chronik_coordinator::group::TopicFilter;
@@ -141,8 +143,8 @@ impl Access<'_> {
     /// (KIP-679).
     pub(super) fn authorize_idempotent_producer(self) -> Result<(), ErrorCode> {
         let Some(client) = self.0 else { return Ok(()) };
-        let image = client.image();
-        let authorizer = client.authorizer(image.acls());
+        let (image, groups) = (client.image(), client.groups());
+        let authorizer = client.authorizer(image.acls(), &groups);
         let rule = authorizer.decide_for_any_topic(AclOperation::Write);
         if !rule.allows() {
             return self.authorize_cluster(AclOperation::IdempotentWrite);
@@ -157,12 +159,14 @@ impl Access<'_> {
     pub(super) fn topic_filter(self) -> Option<TopicFilter> {
         let Client { config, context } = self.0?;
         let (config, principal) = (config.clone(), context.session.principal.clone());
-        let address = context.session.peer.ip();
-        Some(TopicFilter::new(move |image, topic| {
+        let (groups, address) = (context.session.groups(), context.session.peer.ip());
+        let fingerprint = foldhash::quality::FixedState::default().hash_one(groups.as_slice());
+        Some(TopicFilter::new(fingerprint, move |image, topic| {
             let authorizer = Authorizer {
                 config: &config,
                 acls: image.acls(),
                 principal: &principal,
+                groups: &groups,
                 address,
             };
             authorizer
@@ -176,8 +180,10 @@ impl Access<'_> {
     pub(super) fn allows(self, operation: AclOperation, resource: Resource<'_>) -> bool {
         let Some(client) = self.0 else { return true };
         client.assert_declared(operation, resource);
-        let image = client.image();
-        let rule = client.authorizer(image.acls()).decide(operation, resource);
+        let (image, groups) = (client.image(), client.groups());
+        let rule = client
+            .authorizer(image.acls(), &groups)
+            .decide(operation, resource);
         if rule.allows() {
             audit::log_allowed(client.context.into(), operation, resource, rule);
         }
@@ -190,7 +196,11 @@ impl<'a> Client<'a> {
         self.context.broker.metadata.image()
     }
 
-    fn authorizer<'b>(self, acls: &'b Acls) -> Authorizer<'b>
+    fn groups(self) -> Groups {
+        self.context.session.groups()
+    }
+
+    fn authorizer<'b>(self, acls: &'b Acls, groups: &'b Groups) -> Authorizer<'b>
     where
         'a: 'b,
     {
@@ -198,6 +208,7 @@ impl<'a> Client<'a> {
             config: self.config,
             acls,
             principal: &self.context.session.principal,
+            groups,
             address: self.context.session.peer.ip(),
         }
     }
@@ -215,7 +226,8 @@ impl<'a> Client<'a> {
         if !audit::logs_allowed() && cache.is_allowed(acls, operation, resource) {
             return Ok(());
         }
-        let rule = self.authorizer(acls).decide(operation, resource);
+        let groups = self.groups();
+        let rule = self.authorizer(acls, &groups).decide(operation, resource);
         if rule.allows() {
             cache.insert(acls, operation, resource);
             audit::log_allowed(context.into(), operation, resource, rule);

@@ -13,8 +13,8 @@ impl Access<'_> {
         let Some(client) = self.0 else {
             return supported.map(bit).sum();
         };
-        let image = client.image();
-        let authorizer = client.authorizer(image.acls());
+        let (image, groups) = (client.image(), client.groups());
+        let authorizer = client.authorizer(image.acls(), &groups);
         let allowed = supported.filter(|it| authorizer.decide(**it, resource).allows());
         allowed.map(bit).sum()
     }

@@ -9,10 +9,12 @@ use chronik_config::check::{
     CheckError, ConfigOverrides, check_broker, check_client_match, check_client_metrics,
     check_group, check_topic,
 };
+use chronik_config::topic_rules::{check_topic_defaults, is_of_cluster};
 use chronik_config::{
     CLIENT_METRICS_DEFINITIONS, ConfigDefinition, ConfigType, dynamic_broker_definition,
     group_definition, topic_definition,
 };
+use chronik_core::metadata::deletion_protection::DELETION_PROTECTION;
 use chronik_core::metadata::{Command, ConfigChange, ConfigResource, Image};
 use chronik_protocol::ErrorCode;
 use futures::future::BoxFuture;
@@ -182,7 +184,11 @@ fn apply_alteration(
                 Some(value) => Ok((name.clone(), value.clone())),
                 None => Err(null_value_error(name)),
             };
-            settings.iter().map(value).collect()
+            // A tool that knows only Kafka's settings must not end a protection or a rule by leaving it out.
+            let kept = (current.iter())
+                .filter(|(name, _)| *name == DELETION_PROTECTION || is_of_cluster(name))
+                .map(|(name, value)| Ok((name.clone(), value.clone())));
+            kept.chain(settings.iter().map(value)).collect()
         }
         ConfigAlteration::Change(changes) => {
             check_unique(changes.iter().map(|(name, _)| name))?;
@@ -300,15 +306,24 @@ fn check(
     let with = |code: ErrorCode| move |error: CheckError| ApiError::new(code, error.to_string());
     match resource {
         ConfigResource::Topic(topic) => {
-            check_topic(&layers, topic, current, updated).map_err(with(ErrorCode::InvalidConfig))
+            check_topic(&layers, topic, current, updated)
+                .map_err(with(ErrorCode::InvalidConfig))?;
+            let rules = controller.settings.topic_rules(image, topic);
+            Ok(rules.check_settings(current, updated)?)
         }
         ConfigResource::Broker(_) | ConfigResource::BrokerDefault => {
             let is_default = *resource == ConfigResource::BrokerDefault;
             check_broker(&layers, updated, is_default).map_err(with(ErrorCode::InvalidRequest))?;
-            check_min_insync_replicas(is_default, current, updated)
+            check_min_insync_replicas(is_default, current, updated)?;
+            Ok(check_topic_defaults(&layers, updated, is_default)?)
         }
         ConfigResource::Group(_) => {
-            check_group(&layers, updated).map_err(with(ErrorCode::InvalidConfig))
+            // Releases up to 0.3 accepted any name, which must not keep other settings from changing.
+            let (mut checked, name) = (updated.clone(), "errors.deadletterqueue.topic.name");
+            if current.get(name) == updated.get(name) {
+                checked.remove(name);
+            }
+            check_group(&layers, &checked).map_err(with(ErrorCode::InvalidConfig))
         }
         ConfigResource::ClientMetrics(_) => {
             check_client_metrics(updated).map_err(|error| {

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use chronik_base::ids::NodeId;
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_config::Settings;
 use chronik_core::metadata::audit::{Requester, propose_audited};
 use chronik_core::metadata::propose;
-use chronik_core::metadata::{Command, MetadataPlane, Outcome};
+use chronik_core::metadata::{Command, Image, MetadataPlane, Outcome};
 use chronik_protocol::ErrorCode;
 use tokio::time::{Instant, timeout_at};
 
@@ -13,6 +15,8 @@ use super::errors::ApiError;
 use crate::session::Session;
 use crate::throttling::RequestThrottle;
 use crate::{Broker, RequestContext};
+
+static NO_ROOM: RateLimitedLog = RateLimitedLog::new("refused partitions");
 
 /// The timeout for changes whose request has no timeout.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -24,6 +28,8 @@ pub(crate) struct ControllerClient<'a> {
     pub settings: &'a Settings,
     /// The quotas that created and deleted partitions count against.
     pub throttle: Option<&'a RequestThrottle>,
+    /// The request, for log lines that name the client.
+    pub request: Option<&'a RequestContext>,
 }
 
 impl<'a> ControllerClient<'a> {
@@ -32,6 +38,7 @@ impl<'a> ControllerClient<'a> {
             metadata: &*broker.metadata,
             settings: &broker.settings,
             throttle: None,
+            request: None,
         }
     }
 
@@ -39,8 +46,32 @@ impl<'a> ControllerClient<'a> {
     pub(crate) fn with_quota(context: &'a RequestContext) -> Self {
         Self {
             throttle: Some(&context.throttle),
+            request: Some(context),
             ..Self::new(&context.broker)
         }
+    }
+
+    /// Fails if the nodes can't hold new partitions with these replicas. The command is checked again
+    /// when it is applied.
+    pub(crate) fn check_room(
+        &self,
+        image: &Image,
+        assignment: &[Vec<NodeId>],
+    ) -> Result<(), ApiError> {
+        image.check_room(assignment).map_err(|refused| {
+            if let Some(line) = NO_ROOM.line() {
+                let client = self.request.map(RequestContext::client);
+                let client = client.as_ref();
+                tracing::warn!(
+                    principal = client.map(|it| it.principal.to_string()),
+                    address = client.map(|it| tracing::field::display(it.address)),
+                    client_id = client.map(|it| &*it.id),
+                    left_out = line.left_out(),
+                    "refused new partitions, because {refused}"
+                );
+            }
+            refused.into()
+        })
     }
 
     /// Proposes a command and waits until it has been applied.

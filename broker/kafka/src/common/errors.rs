@@ -1,6 +1,7 @@
 //! Translates errors of the metadata plane, of partitions and of logs to Kafka's error codes.
 
 use chronik_base::io::rate_limited_log::RateLimitedLog;
+use chronik_config::topic_rules::PolicyViolation;
 use chronik_core::log::{AppendError, LogError, ReadError};
 use chronik_core::metadata::propose::CommandError;
 use chronik_core::metadata::{ProposeError, Refused};
@@ -84,6 +85,12 @@ impl From<ProposeError> for ApiError {
     }
 }
 
+impl From<PolicyViolation> for ApiError {
+    fn from(violation: PolicyViolation) -> Self {
+        Self::new(ErrorCode::PolicyViolation, violation.to_string())
+    }
+}
+
 impl From<Refused> for ApiError {
     fn from(refused: Refused) -> Self {
         let code = match refused {
@@ -102,7 +109,11 @@ impl From<Refused> for ApiError {
                 let message = "Attempt to delete a user credential that does not exist";
                 return Self::new(ErrorCode::ResourceNotFound, message);
             }
-            Refused::MirrorTopic => ErrorCode::PolicyViolation,
+            Refused::MirrorTopic
+            | Refused::TopicProtected
+            | Refused::TooManyReplicas { .. }
+            | Refused::TooManyPartitions { .. }
+            | Refused::TooManyEntries { .. } => ErrorCode::PolicyViolation,
             Refused::NoReassignment => ErrorCode::NoReassignmentInProgress,
             Refused::UnsupportedFeatureLevel | Refused::WrongUpgradeType => {
                 ErrorCode::InvalidUpdateVersion

@@ -38,7 +38,7 @@ pub(crate) fn advertised(image: &Image) -> Vec<FeatureLevels> {
         features.extend(FEATURES.iter().map(|&feature| FeatureLevels {
             name: feature.name(),
             min: 0,
-            max: feature.max_level(),
+            max: image.max_feature_level(feature),
             finalized: image.feature_level(feature),
         }));
     }

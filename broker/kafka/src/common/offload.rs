@@ -1,6 +1,6 @@
 //! Threads for work that would block a network thread, and with it all connections on that thread:
-//! reads that wait for the disk, the decompression of large batches, and the hashing of passwords.
-//! The number of concurrent jobs of each kind is limited.
+//! reads that wait for the disk, the decompression of large batches, long responses, and the hashing of
+//! passwords. The number of concurrent jobs of each kind is limited.
 
 use std::any::Any;
 use std::pin::pin;
@@ -27,6 +27,9 @@ pub struct OffloadPools {
     pub disk: OffloadPool,
     /// Long computations.
     pub cpu: OffloadPool,
+    /// Long responses that are being built in `cpu`, or wait for their memory. They leave half of its
+    /// threads to Produce.
+    pub(crate) long_responses: Semaphore,
     /// The hashing of passwords.
     pub passwords: OffloadPool,
 }
@@ -36,6 +39,7 @@ impl OffloadPools {
         Self {
             disk: OffloadPool::new(sizes.disk_read_threads, MAX_HUNG_READS),
             cpu: OffloadPool::new(sizes.compute_threads, 0),
+            long_responses: Semaphore::new((sizes.compute_threads / 2).max(1)),
             passwords: OffloadPool::new(sizes.password_threads, 0),
         }
     }
@@ -63,7 +67,7 @@ pub struct OffloadPool {
 }
 
 impl OffloadPool {
-    fn new(max_jobs: usize, max_hung_jobs: usize) -> Self {
+    pub(crate) fn new(max_jobs: usize, max_hung_jobs: usize) -> Self {
         Self {
             permits: Arc::new(Semaphore::new(max_jobs)),
             max_jobs: AtomicUsize::new(max_jobs),

@@ -49,10 +49,11 @@ pub(crate) struct PartitionReader<'a> {
 
 impl<'a> PartitionReader<'a> {
     pub(crate) fn new(broker: &'a Broker) -> Self {
-        Self {
-            disk_reads: &broker.offload.disk,
-            remote: broker.remote.as_deref(),
-        }
+        Self::with(&broker.offload.disk, broker.remote.as_deref())
+    }
+
+    pub(crate) fn with(disk_reads: &'a OffloadPool, remote: Option<&'a RemoteReader>) -> Self {
+        Self { disk_reads, remote }
     }
 
     /// Reads on this thread what is in memory, and on another what has to come from the disk. Never

@@ -89,7 +89,7 @@ impl<'a> ShareMember<'a> {
                 group: group.into(),
                 member: member.into(),
             },
-            options: ShareOptions::of(&broker.settings.group(&broker.metadata.image(), group)),
+            options: ShareOptions::of(&broker.settings, &broker.metadata.image(), group),
         })
     }
 

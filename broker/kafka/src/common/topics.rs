@@ -115,12 +115,16 @@ impl RequestedTopic {
         } else {
             self.requested_assignment(image)?
         };
-        Ok(NewTopic {
+        controller.check_room(image, &assignment)?;
+        let topic = NewTopic {
             name: self.name.clone(),
             id: TopicId::random(),
             assignment,
             configs,
-        })
+        };
+        let rules = controller.settings.topic_rules(image, &self.name);
+        rules.check_new(&topic)?;
+        Ok(topic)
     }
 
     pub(crate) async fn create_if_missing(

@@ -7,6 +7,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use chronik_protocol::memory_pool::PoolUsage;
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue, LabelValueEncoder};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -90,6 +91,8 @@ impl EncodeLabelValue for ReasonLabel {
     }
 }
 
+type RequestMemoryUsage = Box<dyn Fn() -> [PoolUsage; 2] + Send + Sync>;
+
 /// The metrics of the Kafka listener.
 pub struct ListenerMetrics {
     latency: Family<ApiLabels, Histogram, fn() -> Histogram>,
@@ -101,9 +104,15 @@ pub struct ListenerMetrics {
     closed: Family<ReasonLabels, Counter>,
     rejected: Family<ReasonLabels, Counter>,
     certificate_expiry: Family<ListenerLabels, Gauge>,
+    /// Set when the listener starts.
+    pub(super) request_memory: OnceLock<RequestMemoryUsage>,
     pub(super) authentication: AuthenticationMetrics,
     /// Open connections.
     pub connections: Gauge,
+    /// The most connections that may be open.
+    pub max_connections: Gauge,
+    /// Connections with unsent responses in their sockets, or waiting for room there.
+    pub blocked_connections: Gauge,
     /// Accepted connections.
     pub accepted: Counter,
     /// Bytes read from clients.
@@ -123,8 +132,11 @@ impl Default for ListenerMetrics {
             closed: Family::default(),
             rejected: Family::default(),
             certificate_expiry: Family::default(),
+            request_memory: OnceLock::new(),
             authentication: AuthenticationMetrics::default(),
             connections: Gauge::default(),
+            max_connections: Gauge::default(),
+            blocked_connections: Gauge::default(),
             accepted: Counter::default(),
             received_bytes: Counter::<u64, AtomicU64>::default(),
             sent_bytes: Counter::<u64, AtomicU64>::default(),
@@ -145,6 +157,16 @@ impl ListenerMetrics {
             "connections",
             "Open client connections",
             self.connections.clone(),
+        );
+        registry.register(
+            "max_connections",
+            "Client connections that the settings, the memory and the limit of open files allow",
+            self.max_connections.clone(),
+        );
+        registry.register(
+            "connections_blocked",
+            "Connections whose client has yet to read a response, of which more than 16 KiB are unsent",
+            self.blocked_connections.clone(),
         );
         registry.register(
             "connections_accepted",
@@ -197,6 +219,12 @@ impl ListenerMetrics {
     pub fn requests(&self) -> impl Iterator<Item = (&'static str, u64)> {
         let count = |api: &ApiSpec| self.requests_by_key[api.key as usize].load(Ordering::Relaxed);
         APIS.iter().map(move |api| (api.name(), count(api)))
+    }
+
+    /// The use of the memory for normal requests, and of that for large ones.
+    pub fn request_memory(&self) -> [PoolUsage; 2] {
+        let usage = self.request_memory.get();
+        usage.map(|usage| usage()).unwrap_or_default()
     }
 
     pub fn set_certificate_expiry(&self, listener: &str, unix_seconds: i64) {

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::limits::ConnectionLimits;
 use crate::Broker;
+use crate::metrics::ListenerMetrics;
 
 /// How long to wait for the addresses of a name in `max.connections.per.ip.overrides`.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -20,7 +21,9 @@ const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The limit that a connection exceeds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum QuotaExceeded {
-    #[error("max.connections, or the limit of open files, is reached")]
+    #[error(
+        "max.connections, whose default follows the memory, or the limit of open files, is reached"
+    )]
     MaxConnections,
     #[error("max.connections.per.ip is reached")]
     MaxConnectionsPerIp,
@@ -110,13 +113,21 @@ impl ConnectionQuotas {
 
     /// Applies the current settings of the broker, and each later change of them.
     /// `max_connections` is the number of connections for which there are file descriptors.
-    pub async fn follow_settings(&self, broker: &Broker, max_connections: usize) -> Infallible {
+    pub async fn follow_settings(
+        &self,
+        broker: &Broker,
+        max_connections: usize,
+        metrics: &ListenerMetrics,
+    ) -> Infallible {
         let mut images = broker.metadata.subscribe();
         let mut hosts = Vec::new();
         loop {
             let image = Arc::clone(&images.borrow_and_update());
             let limits = ConnectionLimits::from_settings(&broker.settings.broker(&image));
-            let limits = limits.with_max_connections(max_connections);
+            let by_memory = broker.settings.pool_sizes(&image).limits.connections;
+            let limits = limits.with_max_connections(max_connections.min(by_memory));
+            let max = i64::try_from(limits.max_connections).unwrap_or(i64::MAX);
+            metrics.max_connections.set(max);
             self.set_limits(&limits);
             if limits.max_connections_by_host != hosts {
                 hosts = limits.max_connections_by_host;
@@ -261,7 +272,7 @@ mod tests {
         let quotas = ConnectionQuotas::new(&ConnectionLimits::default());
         assert!(
             quotas
-                .follow_settings(&test.broker, 99)
+                .follow_settings(&test.broker, 99, &ListenerMetrics::default())
                 .now_or_never()
                 .is_none()
         );
@@ -301,7 +312,8 @@ mod tests {
     async fn changed_settings_apply_at_once() {
         let test = TestBroker::with(&[("max.connections", "1")]);
         let quotas = ConnectionQuotas::new(&ConnectionLimits::default());
-        let mut following = Box::pin(quotas.follow_settings(&test.broker, 3));
+        let metrics = ListenerMetrics::default();
+        let mut following = Box::pin(quotas.follow_settings(&test.broker, 3, &metrics));
         let mut limits = |changes: &[(&str, &str)]| {
             for (name, value) in changes {
                 test.node.command(Command::SetConfigs {

@@ -4,7 +4,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use chronik_base::security::Principal;
+use chronik_base::security::Identity;
 use chronik_core::metadata::ListenerId;
 use tokio::io::DuplexStream;
 use tokio::runtime::Handle;
@@ -75,7 +75,7 @@ impl InProcessListener {
     /// Opens a connection, which ends when the stream is dropped.
     pub fn connect(
         &self,
-        principal: Principal,
+        Identity { principal, groups }: Identity,
         address: IpAddr,
     ) -> Result<DuplexStream, InProcessError> {
         if *self.context.handler.withdrawn.borrow() {
@@ -86,6 +86,7 @@ impl InProcessListener {
         // No socket has port 0. The end of a connection ends the share sessions of its address.
         let peer = SocketAddr::new(address, 0);
         let session = Arc::new(Session::new(self.listener.clone(), peer, principal));
+        session.set_groups(groups);
         let (client, server) = tokio::io::duplex(BUFFER_BYTES);
         let context = Arc::clone(&self.context);
         self.runtime.spawn(async move {

@@ -5,6 +5,9 @@ use std::time::Duration;
 use chronik_base::security::quota::QuotaWindow;
 use chronik_config::{BrokerConfig, parse_connection_overrides};
 
+/// The most bytes that a socket takes beyond those that it can send at once.
+pub(super) const UNSENT_SOCKET_BYTES: usize = 256 << 10;
+
 /// The limits for the connections of a listener. The defaults are Kafka's, where Kafka has the
 /// setting.
 #[derive(Debug, Clone)]
@@ -32,6 +35,8 @@ pub struct ConnectionLimits {
     pub max_queued_bytes: usize,
     /// The same for large requests, which have their own memory (see `RequestMemory`).
     pub max_queued_large_bytes: usize,
+    /// While so many clients have not read their responses, no further socket is filled.
+    pub max_filled_sockets: usize,
     /// The longest pause within a request. A client may send as slowly as it needs to.
     pub receive_timeout: Duration,
     /// While other requests wait for the memory of a partially received one, it must arrive within
@@ -60,6 +65,7 @@ impl Default for ConnectionLimits {
             max_request_bytes: 100 << 20,
             max_queued_bytes: 128 << 20,
             max_queued_large_bytes: 100 << 20,
+            max_filled_sockets: usize::MAX,
             receive_timeout: Duration::from_secs(30),
             contended_receive_grace: Duration::from_secs(1),
             min_bytes_per_second: 64 << 10,

@@ -1,8 +1,10 @@
 //! Accepts client connections on all listeners, up to the limits, and closes them when the node
 //! shuts down. The listeners share their threads, limits and memory.
 
+use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
@@ -11,7 +13,7 @@ use chronik_base::io::propagate_panic;
 use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_core::wal::EventLoops;
 use tokio::net::TcpStream;
-use tokio::runtime::Handle;
+use tokio::runtime::{self, Handle};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -25,6 +27,7 @@ use super::open_sockets::OpenSockets;
 use super::pending_connections::{PendingConnection, PendingConnections};
 use super::port::KafkaPort;
 use super::request_memory::RequestMemory;
+use super::scheduler::{Phase, Scheduler};
 use crate::close_reason::{CloseReason, ListenerEvent};
 use crate::diagnostics::{Diagnostics, Refusal};
 use crate::metrics::{ListenerMetrics, ReasonLabel};
@@ -81,9 +84,15 @@ pub async fn serve<H: ApiRequestHandler>(
         EventLoops::start_sharing("kafka", thread_count, shared).map_err(|error| {
             io::Error::other(format!("cannot start the threads for connections: {error}"))
         })?;
+    let memory = RequestMemory::new(&limits);
+    metrics.request_memory.get_or_init(|| {
+        let memory = memory.clone();
+        Box::new(move || memory.usage())
+    });
     let mut connections = Connections {
         tasks: JoinSet::new(),
         threads: event_loops,
+        schedulers: HashMap::new(),
         pending: PendingConnections::new(limits.max_pending_connections),
         held: Arc::new(Semaphore::new(MAX_HELD_CONNECTIONS)),
         quotas: Arc::clone(&quotas),
@@ -91,7 +100,7 @@ pub async fn serve<H: ApiRequestHandler>(
         withdrawn: handler.withdrawn(),
         context: Arc::new(ListenerContext {
             handler,
-            memory: RequestMemory::new(&limits),
+            memory,
             limits,
             metrics,
             close_signal: Default::default(),
@@ -186,6 +195,8 @@ async fn accept(ports: &mut [KafkaPort], quotas: &ConnectionQuotas) -> io::Resul
 struct Connections<H> {
     tasks: JoinSet<()>,
     threads: EventLoops,
+    /// One for each of the threads.
+    schedulers: HashMap<runtime::Id, Arc<Scheduler>>,
     pending: Arc<PendingConnections>,
     held: Arc<Semaphore>,
     quotas: Arc<ConnectionQuotas>,
@@ -276,8 +287,9 @@ impl<H: ApiRequestHandler> Connections<H> {
         metrics.connections.inc();
         let socket = self.sockets.add(&accepted.stream);
         let (thread, assignment) = self.threads.least_loaded();
+        let scheduler = Arc::clone(self.schedulers.entry(thread.id()).or_default());
         let connection = async move {
-            let served = serve_connection(context, accepted, pending, slot).await;
+            let served = serve_connection(context, &scheduler, accepted, pending, slot).await;
             let (reason, unfinished) = served.unwrap_or_else(|reason| (reason, None));
             drop((socket, assignment));
             metrics.connections.dec();
@@ -293,7 +305,7 @@ impl<H: ApiRequestHandler> Connections<H> {
                 );
             }
             if let Some(unfinished) = unfinished {
-                unfinished.await;
+                scheduler.run(Phase::Requests, unfinished).await;
             }
         };
         self.tasks.spawn_on(connection, thread);
@@ -326,6 +338,7 @@ impl<H: ApiRequestHandler> Connections<H> {
 /// for which the handshake ended.
 async fn serve_connection<H: ApiRequestHandler>(
     context: Arc<ListenerContext<H>>,
+    scheduler: &Arc<Scheduler>,
     AcceptedSocket {
         stream,
         peer,
@@ -343,10 +356,15 @@ async fn serve_connection<H: ApiRequestHandler>(
             None => std::future::pending().await,
         }
     };
+    let phase = if handshake.is_required() {
+        Phase::Handshake
+    } else {
+        Phase::Requests
+    };
     // The state of a TLS handshake is large, and the task outlasts it.
     let (stream, mut session, reauthentication) = tokio::select! {
         biased;
-        done = Box::pin(handshake.run(stream, peer)) => done?,
+        done = scheduler.run(phase, Box::pin(handshake.run(stream, peer))) => done?,
         () = evicted => return Err(CloseReason::Evicted),
         event = close_signal.triggered() => return Err(CloseReason::Listener(event)),
     };
@@ -357,16 +375,14 @@ async fn serve_connection<H: ApiRequestHandler>(
     let session = Arc::new(session);
     let served = match stream {
         ClientStream::Plaintext(stream) => {
-            Connection::new(context, stream, session)
-                .with_reauthentication(reauthentication)
-                .serve()
-                .await
+            let connection = Connection::new(context, stream, session);
+            let serving = pin!(connection.with_reauthentication(reauthentication).serve());
+            scheduler.run(Phase::Requests, serving).await
         }
         ClientStream::Tls(stream) => {
-            Connection::new(context, stream, session)
-                .with_reauthentication(reauthentication)
-                .serve()
-                .await
+            let connection = Connection::new(context, stream, session);
+            let serving = pin!(connection.with_reauthentication(reauthentication).serve());
+            scheduler.run(Phase::Requests, serving).await
         }
     };
     drop(slot);

@@ -3,7 +3,7 @@
 //! A [`listener`] accepts connections on a [`port`], within the [`limits`] and [`connection_quotas`],
 //! and spreads them over the network threads. The [`handshake`] encrypts a connection and
 //! authenticates its client. A `connection` cuts its bytes into requests and sends the responses in
-//! order. The web console has connections that are [`in_process`].
+//! order. The `scheduler` of a thread lets its connections take turns. The web console has connections that are [`in_process`].
 
 pub(crate) mod connection;
 pub mod connection_quotas;
@@ -17,6 +17,7 @@ mod pending_connections;
 pub mod pool_sizes;
 pub mod port;
 pub(crate) mod request_memory;
+pub(crate) mod scheduler;
 
 use std::io;
 use std::sync::Arc;
@@ -27,11 +28,14 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use self::connection_quotas::ConnectionQuotas;
-use self::limits::ConnectionLimits;
+use self::limits::{ConnectionLimits, UNSENT_SOCKET_BYTES};
 use self::listener::NetworkThreads;
 use self::port::KafkaPort;
 use crate::Broker;
 use crate::metrics::ListenerMetrics;
+
+/// One of so many bytes of the node's memory may be unsent in well-filled sockets.
+const SOCKET_MEMORY_DIVISOR: u64 = 16;
 
 /// Serves the clients of `broker` until `stop` is cancelled. Changes of the dynamic settings apply
 /// at once. `max_connections` is the number of connections for which there are file descriptors.
@@ -58,6 +62,8 @@ pub fn serve(
             max_descriptors: max_connections,
             max_queued_bytes: sizes.request_bytes,
             max_queued_large_bytes: sizes.large_request_bytes,
+            max_filled_sockets: (sizes.resources.memory_bytes / SOCKET_MEMORY_DIVISOR) as usize
+                / UNSENT_SOCKET_BYTES,
             ..ConnectionLimits::from_settings(&broker.settings.static_broker_config())
         };
         let quotas = ConnectionQuotas::new(&limits);
@@ -79,7 +85,7 @@ pub fn serve(
         );
         tokio::select! {
             biased;
-            never = quotas.follow_settings(&broker, max_connections) => match never {},
+            never = quotas.follow_settings(&broker, max_connections, &metrics) => match never {},
             never = pool_sizes::follow_settings(&broker, sizes, thread_count) => match never {},
             never = broker.fenced_brokers.follow(&*broker.metadata, &*broker.clock) => match never {},
             (never, ..) = futures::future::select_all(reloads) => match never {},

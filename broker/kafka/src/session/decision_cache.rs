@@ -39,6 +39,10 @@ impl DecisionCache {
         decisions.are_of(acls) && allowed.is_some_and(|it| it & bit(operation, resource) != 0)
     }
 
+    pub(super) fn clear(&self) {
+        *self.0.lock() = Decisions::default();
+    }
+
     pub(crate) fn insert(&self, acls: &Arc<Acls>, operation: AclOperation, resource: Resource<'_>) {
         let bytes = ENTRY_BYTES + resource.name().len();
         if bytes > MAX_BYTES {

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use chronik_base::security::Principal;
+use chronik_base::security::{Groups, Principal};
 use chronik_core::metadata::ListenerId;
 
 use self::decision_cache::DecisionCache;
@@ -30,10 +30,14 @@ pub struct Session {
     /// The address of the client.
     pub peer: SocketAddr,
     pub principal: Principal,
+    /// Those of the latest login.
+    groups: parking_lot::Mutex<Groups>,
     /// Whether the client is a caller of the admin port. See [`crate::admin_port`].
     pub(super) is_admin_port: bool,
     /// Set by ApiVersions. See [`crate::common::fenced_brokers`].
     pub(super) is_librdkafka: AtomicBool,
+    /// Set when the connection is closed, so that pending responses can be skipped.
+    pub(super) has_ended: AtomicBool,
     pub(super) decisions: DecisionCache,
     pub(super) throttle: ConnectionThrottle,
     pub(super) refused_batches: RefusedBatches,
@@ -49,14 +53,26 @@ impl Session {
             listener,
             peer,
             principal,
+            groups: parking_lot::Mutex::default(),
             is_admin_port: false,
             is_librdkafka: AtomicBool::new(false),
+            has_ended: AtomicBool::new(false),
             decisions: DecisionCache::default(),
             throttle: ConnectionThrottle::default(),
             refused_batches: RefusedBatches::default(),
             idle_partitions: parking_lot::Mutex::default(),
             tracker: None,
         }
+    }
+
+    pub(crate) fn groups(&self) -> Groups {
+        self.groups.lock().clone()
+    }
+
+    /// No other request of the connection may be running, or it could cache a decision for the former groups.
+    pub(crate) fn set_groups(&self, groups: Groups) {
+        *self.groups.lock() = groups;
+        self.decisions.clear();
     }
 
     pub(crate) fn listener_name(&self) -> &str {

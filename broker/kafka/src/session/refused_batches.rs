@@ -21,9 +21,36 @@ struct NextBatch {
 
 /// The batches of a connection that their producers will send again, by partition and producer id.
 #[derive(Debug, Default)]
-pub(crate) struct RefusedBatches(Mutex<BTreeMap<(TopicPartition, i64), NextBatch>>);
+pub(crate) struct RefusedBatches {
+    next: Mutex<BTreeMap<(TopicPartition, i64), NextBatch>>,
+    /// The epoch and the sequence of each first batch that the limit for producers has refused.
+    first: Mutex<BTreeMap<(TopicPartition, i64), (i16, i32)>>,
+}
 
 impl RefusedBatches {
+    /// Notes that a batch was refused whose producer the partition does not know.
+    pub(crate) fn insert_first(&self, partition: TopicPartition, batch: &BatchHeader) {
+        let mut entries = self.first.lock();
+        if entries.len() == MAX_ENTRIES {
+            entries.pop_first();
+        }
+        let first = (batch.producer_epoch, batch.base_sequence);
+        entries.insert((partition, batch.producer_id), first);
+    }
+
+    /// Whether a batch is later than its producer's first one, which was refused. If not, that one
+    /// is forgotten.
+    pub(crate) fn follows_first(&self, partition: TopicPartition, batch: &BatchHeader) -> bool {
+        let (mut entries, key) = (self.first.lock(), (partition, batch.producer_id));
+        let follows = entries.get(&key).is_some_and(|&(epoch, sequence)| {
+            epoch == batch.producer_epoch && sequence < batch.base_sequence
+        });
+        if !follows {
+            entries.remove(&key);
+        }
+        follows
+    }
+
     /// Notes that nothing of a batch was appended.
     pub(crate) fn insert(&self, partition: TopicPartition, batch: &BatchHeader, error: ErrorCode) {
         // After the other errors the application is told, or the producer begins a new epoch.
@@ -44,7 +71,7 @@ impl RefusedBatches {
             base_sequence: sequence_after(batch.last_sequence(), 1),
             error,
         };
-        let mut entries = self.0.lock();
+        let mut entries = self.next.lock();
         if entries.len() == MAX_ENTRIES {
             entries.pop_first();
         }
@@ -58,7 +85,7 @@ impl RefusedBatches {
         partition: TopicPartition,
         batch: &BatchHeader,
     ) -> Result<(), ErrorCode> {
-        let next = self.0.lock().remove(&(partition, batch.producer_id));
+        let next = self.next.lock().remove(&(partition, batch.producer_id));
         next.filter(|it| {
             (it.epoch, it.base_sequence) == (batch.producer_epoch, batch.base_sequence)
         })

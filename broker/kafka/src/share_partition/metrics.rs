@@ -15,6 +15,19 @@ pub struct ShareCounters {
     pub coordinator_failures: u64,
 }
 
+/// What has become of the records that waited for a dead-letter topic, since the node started.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct DeadLetterCounters {
+    /// Written as the group's settings ask.
+    pub written: u64,
+    /// Written without the key and the value that were to be copied.
+    pub without_copy: u64,
+    /// Not written, because the group no longer has a dead-letter topic.
+    pub dropped: u64,
+    /// Attempts to write that have failed.
+    pub failures: u64,
+}
+
 #[derive(Debug, Clone)]
 pub struct SharePartitionMetrics {
     pub group: Arc<str>,
@@ -24,11 +37,14 @@ pub struct SharePartitionMetrics {
     pub lag: i64,
     /// The records that members hold.
     pub acquired: i64,
+    /// The records that wait for the dead-letter topic.
+    pub archiving: i64,
 }
 
 #[derive(Debug, Clone, Default)]
 pub struct ShareMetrics {
     pub sessions: usize,
     pub counters: ShareCounters,
+    pub dead_letters: DeadLetterCounters,
     pub partitions: Vec<SharePartitionMetrics>,
 }

@@ -7,7 +7,9 @@
 //! - `partition`: one partition as one group sees it, and the task that stores its state
 //! - `in_flight`: the rules for its records, without I/O
 //! - `log_batches` prepares what was read from the log for these rules
+//! - `dead_letters` writes the records that a group gives up to its dead-letter topic
 
+mod dead_letters;
 mod error;
 mod in_flight;
 mod log_batches;
@@ -27,13 +29,15 @@ use chronik_core::stream::Partition;
 use chronik_remote::read::RemoteReader;
 use parking_lot::{Mutex, MutexGuard};
 
+pub use self::dead_letters::DeadLetterService;
+use self::dead_letters::DeadLetterWriter;
 pub use self::error::ShareError;
 pub use self::in_flight::{
     AcknowledgeType, Acknowledgement, AcquireMode, AcquireRequest, Acquisition, DeliveryLimits,
     LogBatch,
 };
 pub use self::log_batches::split_batches;
-pub use self::metrics::{ShareCounters, ShareMetrics, SharePartitionMetrics};
+pub use self::metrics::{DeadLetterCounters, ShareCounters, ShareMetrics, SharePartitionMetrics};
 pub use self::options::ShareOptions;
 use self::partition::PartitionContext;
 pub use self::partition::SharePartition;
@@ -58,10 +62,11 @@ impl SharePartitions {
         remote: Option<Arc<RemoteReader>>,
     ) -> Arc<Self> {
         let broker = context.settings.static_broker_config();
-        Arc::new(Self {
+        let shares = Arc::new(Self {
             context: Arc::new(PartitionContext {
                 coordinator: Arc::clone(coordinator),
                 clock: Arc::clone(&context.clock),
+                dead_letters: DeadLetterWriter::new(context, remote.clone()),
                 remote,
                 counters: Mutex::default(),
             }),
@@ -70,7 +75,10 @@ impl SharePartitions {
                 broker.group_share_max_share_sessions as usize,
             )),
             groups: Mutex::default(),
-        })
+        });
+        let service = DeadLetterService::new(&shares);
+        context.tasks.spawn(service.remind_leaders());
+        shares
     }
 
     pub fn sessions(&self) -> MutexGuard<'_, ShareSessionCache> {
@@ -150,6 +158,7 @@ impl SharePartitions {
         ShareMetrics {
             sessions,
             counters,
+            dead_letters: self.context.dead_letters.counters(),
             partitions: partitions.filter_map(|it| it.metrics()).collect(),
         }
     }

@@ -274,15 +274,15 @@ async fn every_request_may_be_as_long_as_the_setting_says() {
 #[tokio::test]
 async fn a_client_may_leave_while_it_waits_for_memory() {
     let server = Server::start(ConnectionLimits {
-        max_queued_bytes: 1_000,
+        max_queued_bytes: 10_000,
         ..ConnectionLimits::default()
     });
     let (mut holder, mut leaving) = (server.client().await, server.client().await);
-    let body: &'static str = Box::leak(format!("deferred{}", "h".repeat(890)).into_boxed_str());
+    let body: &'static str = Box::leak(format!("deferred{}", "h".repeat(8_900)).into_boxed_str());
     let deferred_body = &body["deferred".len()..];
     holder.send(&frame(PRODUCE, 0, 1, body.as_bytes())).await;
     server.handler.wait_for_event(&format!("+{body}")).await;
-    leaving.send(&frame(ECHO, 0, 2, &[7; 500])[..200]).await;
+    leaving.send(&frame(ECHO, 0, 2, &[7; 5_000])[..200]).await;
     server.wait_for_connections(2).await;
     drop(leaving);
     server.wait_for_connections(1).await;

@@ -12,18 +12,31 @@ fn applied(layers: &ConfigLayers) -> String {
     let pools = PoolSizes::new(Resources::default(), &PoolSettings::new(layers, None));
     let topic = layers.topic_config(|_| None);
     format!(
-        "{pools:?} {topic:?} {:?} {:?} {:?} {:?} {} {:?}",
+        "{pools:?} {topic:?} {:?} {:?} {:?} {:?} {:?} {} {:?}",
         topic.log_config(&broker, 0),
         layers.group_config(|_| None),
         broker.log_manager_options(&pools),
         ConnectionLimits::from_settings(&broker),
+        // Read from the newest metadata for each change of a topic.
+        (
+            &broker.chronik_topic_rules_exempt,
+            broker.chronik_topic_rules_max_partitions,
+            broker.chronik_topic_rules_max_retention_bytes,
+            broker.chronik_topic_rules_max_retention_ms,
+            broker.chronik_topic_rules_min_insync_replicas,
+            broker.chronik_topic_rules_min_replicas,
+            broker.chronik_topic_rules_min_retention_bytes,
+            broker.chronik_topic_rules_min_retention_ms,
+        ),
         // Read for each batch that begins a transaction. `transactions.rs` tests its effect.
         broker.transaction_partition_verification_enable,
-        // Read from the newest metadata for each request, heartbeat, download or upload.
+        // Read from the newest metadata for each request, heartbeat, download, upload or dead letter.
         (
             broker.chronik_health_enable,
             broker.chronik_mirror_throttled_rate,
             broker.chronik_schema_registry_enable,
+            broker.errors_deadletterqueue_auto_create_topics_enable,
+            &broker.errors_deadletterqueue_topic_name_prefix,
             broker.remote_fetch_max_wait_ms,
             broker.remote_list_offsets_request_timeout_ms,
             broker.remote_log_manager_copy_max_bytes_per_second,

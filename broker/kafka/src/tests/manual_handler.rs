@@ -11,6 +11,7 @@ use bytes::Bytes;
 use chronik_base::io::net::listen::ListenOptions;
 use chronik_protocol::response_memory::ResponseMemory;
 use chronik_protocol::{DecodeError, ResponseBody};
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -26,7 +27,7 @@ use crate::network::handshake::Handshake;
 use crate::network::limits::ConnectionLimits;
 use crate::network::listener;
 use crate::network::port::KafkaPort;
-use crate::request_handler::{ApiRequest, ApiRequestHandler, ApiResponse, StartedRequest};
+use crate::request_handler::{ApiRequest, ApiRequestHandler, ApiResponse, StartedRequest, TURN};
 
 /// A pipelined API. Its requests are answered with their body when the test completes them, in any
 /// order.
@@ -57,6 +58,8 @@ pub(super) const CLOSE: &[u8] = b"close";
 pub(super) const PANIC: &[u8] = b"panic";
 /// The handler blocks its thread while the test holds `ManualHandler::disk`.
 pub(super) const BLOCKING: &[u8] = b"blocking";
+/// The handler takes a tenth of a turn. The clock must be paused.
+pub(super) const WORK: &[u8] = b"work";
 /// The request cannot be decoded.
 pub(super) const MALFORMED: &[u8] = b"malformed";
 
@@ -207,6 +210,11 @@ impl ApiRequestHandler for ManualHandler {
                 offset: 0,
                 value: 2,
             });
+        }
+        if body == WORK {
+            self.add_event("+work".to_owned());
+            // The first poll moves the clock.
+            let _: Option<()> = tokio::time::advance(TURN / 10).now_or_never();
         }
         if body == BLOCKING {
             self.add_event("+blocking".to_owned());

@@ -10,7 +10,8 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, advance};
 
 use super::manual_handler::{
-    ECHO, JOIN, LARGE_RESPONSE, LARGE_RESPONSE_BYTES, ManualHandler, PRODUCE, frame, with_timeout,
+    ECHO, JOIN, LARGE_RESPONSE, LARGE_RESPONSE_BYTES, ManualHandler, PRODUCE, WORK, frame,
+    with_timeout,
 };
 use crate::close_reason::CloseReason;
 use crate::metrics::ListenerMetrics;
@@ -18,6 +19,7 @@ use crate::network::connection::Connection;
 use crate::network::limits::ConnectionLimits;
 use crate::network::listener_context::ListenerContext;
 use crate::network::request_memory::RequestMemory;
+use crate::request_handler::TURN;
 use crate::session::Session;
 
 /// The most bytes between a client and the server.
@@ -146,7 +148,7 @@ async fn a_client_that_reads_nothing_is_not_given_memory_that_others_wait_for() 
 
     let sent = stuck.write_all(&frame(ECHO, 0, 2, &vec![7; 60_000])).await;
     sent.expect("there is room in the pipe");
-    wait_until(|| listener.memory.is_contended(60_000)).await;
+    wait_until(|| listener.memory.usage()[0].waiting > 0).await;
     handler.complete(unread);
     let begun = stuck.read_u8().await;
     begun.expect("the first response has begun to arrive");
@@ -158,6 +160,24 @@ async fn a_client_that_reads_nothing_is_not_given_memory_that_others_wait_for() 
         .await;
     sent.expect("there is room in the pipe");
     handler.wait_for_event(&format!("+{needed}")).await;
+}
+
+/// A client sends many requests at once, and each takes a tenth of a turn.
+#[tokio::test(start_paused = true)]
+async fn a_connection_yields_after_its_turn_and_goes_on_by_itself() {
+    let listener = listener(ConnectionLimits::default());
+    let [(mut busy, _busy), (mut other, _other)] = [(); 2].map(|()| connect(&listener));
+    let sent = busy.write_all(&frame(ECHO, 0, 1, WORK).repeat(100)).await;
+    sent.expect("there is room in the pipe");
+    let sent = other.write_all(&frame(JOIN, 0, 1, b"other")).await;
+    sent.expect("there is room in the pipe");
+    let since = Instant::now();
+    let mut responses = vec![0; 100 * (8 + WORK.len())];
+    let read = busy.read_exact(&mut responses).await;
+    read.expect("all are answered");
+    assert_eq!(since.elapsed(), 10 * TURN);
+    let events = listener.handler.events();
+    assert_eq!(events.iter().position(|it| it == "+other"), Some(10));
 }
 
 /// TLS keeps what the socket does not take, as this buffer does.

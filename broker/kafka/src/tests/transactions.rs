@@ -40,7 +40,7 @@ struct Fixture {
     epoch: i16,
 }
 
-async fn wait_until(condition: impl AsyncFn() -> bool) {
+pub(super) async fn wait_until(condition: impl AsyncFn() -> bool) {
     // Tokio's clock is paused, so that no timeout of the broker depends on the machine's load.
     let start = std::time::Instant::now();
     while !condition().await {

@@ -14,12 +14,14 @@ pub(crate) fn replication_factor(
     image: &Image,
     settings: &Settings,
     spec: &MirrorSpec,
+    name: &str,
     original: &SourceTopic,
 ) -> usize {
     let like_source = || {
         let default = settings.broker(image).default_replication_factor.max(0) as usize;
         let nodes = image.nodes_for_replicas().count();
-        original.replicas.min(nodes).max(default)
+        let least = settings.topic_rules(image, name).least_replicas();
+        original.replicas.min(nodes).max(default).max(least)
     };
     spec.replication_factor
         .map_or_else(like_source, usize::from)
@@ -37,7 +39,7 @@ pub(crate) fn fewer_replicas<'a>(
         let original = source.topics.get(name)?;
         let here = match image.topic(name) {
             Some(topic) => topic.partitions.iter().map(|it| it.target().len()).min()?,
-            None => replication_factor(image, settings, spec, original),
+            None => replication_factor(image, settings, spec, name, original),
         };
         let there = original.replicas;
         (here < there).then(|| format!("{name} ({here} of {there})"))

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use chronik_config::check::{CheckError, ConfigOverrides, check_topic};
+use chronik_config::topic_rules::check_cluster_knows;
 use chronik_config::{ConfigLayers, topic_definition};
 use chronik_core::metadata::ConfigChange;
 use chronik_core::metadata::mirror::is_local_setting;
@@ -92,6 +93,10 @@ pub(crate) fn wanted(
             }
             continue;
         };
+        if let Err(reason) = check_cluster_knows(layers, name) {
+            skipped.add(topic, name, reason);
+            continue;
+        }
         match definition.parse(text) {
             Ok(value) => {
                 let differs = layers.topic_default(definition).as_ref() != Some(&value);

@@ -7,7 +7,7 @@ use chronik_coordinator::name_pattern::NameMatcher;
 use chronik_core::metadata::mirror::{
     Mirror, MirrorChange, MirrorCommand, MirrorSpec, MirrorTopic, NewMirrorTopic,
 };
-use chronik_core::metadata::{Command, ConfigResource, Image, Topic};
+use chronik_core::metadata::{Command, ConfigResource, Image, Refused, Topic};
 use futures::future::join_all;
 use tokio::time::Instant;
 
@@ -119,7 +119,10 @@ impl Worker {
         let mut findings = plan.findings;
         for topics in in_commands(plan.topics) {
             let count = topics.len();
-            self.change(MirrorChange::CreateTopics(topics)).await?;
+            if let Err(failure) = self.change(MirrorChange::CreateTopics(topics)).await {
+                findings.push(lack_of_room(failure)?);
+                continue;
+            }
             tracing::info!(
                 mirror = &*self.name,
                 topics = count,
@@ -139,7 +142,9 @@ impl Worker {
         }
         .new_partitions();
         findings.extend(unplaced);
-        self.change_each(changes).await?;
+        if let Err(failure) = self.change_each(changes).await {
+            findings.push(lack_of_room(failure)?);
+        }
 
         let topics = followed_topics(&image, &self.name);
         let with_other_id = topics
@@ -240,7 +245,11 @@ impl Worker {
             };
             let current = overrides(&image, topic);
             let wanted = described.as_ref().map_err(explained).and_then(|it| {
-                settings::wanted(&layers, &topic.name, &current, it, &mut skipped).map_err(line)
+                let wanted = settings::wanted(&layers, &topic.name, &current, it, &mut skipped)
+                    .map_err(line)?;
+                let rules = self.context().settings.topic_rules(&image, &topic.name);
+                rules.check_settings(&current, &wanted).map_err(line)?;
+                Ok(wanted)
             });
             match wanted {
                 Ok(wanted) if wanted == current => {}
@@ -270,6 +279,19 @@ impl Worker {
                 .collect::<Result<(), _>>()?;
         }
         Ok(())
+    }
+}
+
+/// Topics that each fit can exceed the replica limit together. That is reported, and does not abort the sync.
+fn lack_of_room(failure: SyncError) -> Result<Finding, SyncError> {
+    match failure {
+        SyncError::Refused(
+            why @ (Refused::TooManyReplicas { .. } | Refused::TooManyPartitions { .. }),
+        ) => Ok(error(
+            "topics",
+            format!("new topics or partitions are not copied: {why}"),
+        )),
+        other => Err(other),
     }
 }
 

@@ -12,7 +12,7 @@ use chronik_coordinator::name_pattern::NameMatcher;
 use chronik_core::metadata::mirror::{
     EPOCH_MARGIN, MirrorChange, MirrorSpec, MirrorState, MirrorTopic, NewMirrorTopic,
 };
-use chronik_core::metadata::placement::{MAX_NEW_PARTITIONS, PlacementError, place_in};
+use chronik_core::metadata::placement::{MAX_NEW_PARTITIONS, place_in};
 use chronik_core::metadata::topic_names::{
     CLUSTER_METADATA, check_collision, check_name, is_internal,
 };
@@ -225,20 +225,26 @@ impl Planner<'_> {
             .map_err(|why| not_copied(name, why))?;
         let partitions =
             &original.partitions[..original.partitions.len().min(PARTITIONS_PER_COMMAND)];
-        let replicas = replication_factor(self.image, self.settings, self.spec, original);
+        let replicas = replication_factor(self.image, self.settings, self.spec, name, original);
         let assignment = self.place(partitions.len(), replicas).map_err(|why| {
             not_copied(
                 name,
                 format!("{why} Add nodes, or lower the mirror's replication factor"),
             )
         })?;
+        let topic = NewTopic {
+            name: name.to_owned(),
+            id: TopicId::from_uuid(self.rng.uuid()).expect("a random UUID has its version"),
+            assignment,
+            configs: configs.into_iter().collect(),
+        };
+        let rules = self.settings.topic_rules(self.image, name);
+        rules
+            .check_new(&topic)
+            .and_then(|()| rules.check_partitions(original.partitions.len()))
+            .map_err(|why| not_copied(name, why))?;
         Ok(NewMirrorTopic {
-            topic: NewTopic {
-                name: name.to_owned(),
-                id: TopicId::from_uuid(self.rng.uuid()).expect("a random UUID has its version"),
-                assignment,
-                configs: configs.into_iter().collect(),
-            },
+            topic,
             source_id: original.id,
             leader_epochs: partitions.iter().map(epoch_above).collect(),
         })
@@ -258,7 +264,12 @@ impl Planner<'_> {
                 continue;
             }
             let replicas = topic.partitions.first().map_or(1, |it| it.target().len());
-            match self.place(leader_epochs.len(), replicas) {
+            let rules = self.settings.topic_rules(self.image, &topic.name);
+            let placed = match rules.check_partitions(existing + leader_epochs.len()) {
+                Ok(()) => self.place(leader_epochs.len(), replicas),
+                Err(why) => Err(why.to_string()),
+            };
+            match placed {
                 Ok(assignment) => changes.push(MirrorChange::CreatePartitions {
                     topic: topic.id,
                     existing: PartitionIndex::new(existing as i32),
@@ -274,13 +285,13 @@ impl Planner<'_> {
         (changes, findings)
     }
 
-    fn place(
-        &self,
-        partitions: usize,
-        replicas: usize,
-    ) -> Result<Vec<Vec<NodeId>>, PlacementError> {
+    fn place(&self, partitions: usize, replicas: usize) -> Result<Vec<Vec<NodeId>>, String> {
         let start = self.rng.below(u64::from(u32::MAX)) as usize;
-        place_in(self.image, self.full_disks, partitions, replicas, start)
+        let placed = place_in(self.image, self.full_disks, partitions, replicas, start);
+        let placed = placed.map_err(|why| why.to_string())?;
+        let room = self.image.check_room(&placed);
+        room.map_err(|why| format!("{why}."))?;
+        Ok(placed)
     }
 }
 

@@ -1,5 +1,5 @@
 //! Memory for the responses of Fetch and ShareFetch, from reading the records until they are sent.
-//! All connections share it.
+//! All connections share it. Long responses of Metadata and DescribeConfigs count too.
 //!
 //! A response reserves memory before it reads. Only a response without records waits for memory.
 //! One that has records takes what is free and is sent as it is, so responses never wait for each
@@ -15,7 +15,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::memory_pool::{MemoryPool, PoolUsage};
 
 /// The most bytes to read at once. A batch of the default `max.message.bytes` fits, and the read
 /// does not delay other connections for long.
@@ -29,62 +31,30 @@ const SHORT_RESPONSE_DIVISOR: usize = 8;
 /// records.
 const REGION_FACTOR: usize = 4;
 
-/// The memory for the Fetch and ShareFetch responses of a node.
+/// The memory for the responses of a node.
 #[derive(Debug, Clone)]
 pub struct ResponseMemory(Arc<Pools>);
 
 #[derive(Debug)]
 struct Pools {
-    main: Pool,
-    short: Pool,
+    main: MemoryPool,
+    short: MemoryPool,
+    /// The part of `short` that lists may take. They reserve their bytes in both.
+    lists: MemoryPool,
     /// The bytes of the regions in all responses.
     region_bytes: AtomicUsize,
     max_region_bytes: usize,
 }
 
-#[derive(Debug)]
-struct Pool {
-    /// One permit for each free byte.
-    free: Arc<Semaphore>,
-    capacity: usize,
-    /// The number of responses that wait for this memory.
-    waiters: AtomicUsize,
-}
-
-impl Pool {
-    fn new(capacity: usize) -> Self {
-        Self {
-            free: Arc::new(Semaphore::new(capacity)),
-            capacity,
-            waiters: AtomicUsize::new(0),
-        }
-    }
-
-    fn permits(&self, bytes: usize) -> u32 {
-        u32::try_from(bytes.min(self.capacity)).expect("capacities are below 4 GiB")
-    }
-
-    fn try_acquire(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        let free = Arc::clone(&self.free);
-        free.try_acquire_many_owned(self.permits(bytes)).ok()
-    }
-
-    /// Waits in first-come, first-served order. A request for more than the capacity gets all of it.
-    async fn acquire(&self, bytes: usize) -> OwnedSemaphorePermit {
-        let _waiter = Waiter::new(self);
-        let permit = Arc::clone(&self.free).acquire_many_owned(self.permits(bytes));
-        permit.await.expect("the semaphore is never closed")
-    }
-}
-
 impl ResponseMemory {
     /// Creates a memory of `capacity` bytes.
     pub fn new(capacity: usize) -> Self {
-        let capacity = capacity.min(u32::MAX as usize).min(Semaphore::MAX_PERMITS);
+        let capacity = capacity.min(u32::MAX as usize);
         let short = capacity / SHORT_RESPONSE_DIVISOR;
         Self(Arc::new(Pools {
-            main: Pool::new(capacity - short),
-            short: Pool::new(short),
+            main: MemoryPool::new(capacity - short),
+            short: MemoryPool::new(short),
+            lists: MemoryPool::new(short / 2),
             region_bytes: AtomicUsize::new(0),
             max_region_bytes: capacity.saturating_mul(REGION_FACTOR),
         }))
@@ -96,6 +66,7 @@ impl ResponseMemory {
             memory: self.clone(),
             permit: None,
             is_short: false,
+            list_share: None,
             used: 0,
             region_bytes: 0,
         }
@@ -103,7 +74,21 @@ impl ResponseMemory {
 
     /// The number of free bytes.
     pub fn available(&self) -> usize {
-        self.0.main.free.available_permits() + self.0.short.free.available_permits()
+        self.0.main.available() + self.0.short.available()
+    }
+
+    /// The most bytes that one response can reserve.
+    pub fn max_reservation(&self) -> usize {
+        self.0.main.capacity()
+    }
+
+    pub fn usage(&self) -> PoolUsage {
+        let (main, short) = (self.0.main.usage(), self.0.short.usage());
+        PoolUsage {
+            used_bytes: main.used_bytes + short.used_bytes,
+            // A response that waits for the memory of short ones also waits for the main memory.
+            ..main
+        }
     }
 
     /// The bytes of the regions in all responses.
@@ -119,6 +104,8 @@ pub struct ResponseReservation {
     permit: Option<OwnedSemaphorePermit>,
     /// Whether the permit is for the memory of short responses. Such a permit does not grow.
     is_short: bool,
+    /// Set if a list has the memory of short responses.
+    list_share: Option<OwnedSemaphorePermit>,
     /// The bytes of the records that have been read into memory.
     used: usize,
     /// The bytes of the records that are sent from their files.
@@ -151,8 +138,7 @@ impl ResponseReservation {
         }
         let missing = wanted.saturating_sub(self.unused());
         // The second half of the memory is left to responses that have no records yet.
-        let may_grow =
-            !self.has_records() || pools.main.free.available_permits() >= pools.main.capacity / 2;
+        let may_grow = !self.has_records() || pools.main.available() >= pools.main.capacity() / 2;
         let is_reserved = missing == 0 || (may_grow && self.try_reserve(missing));
         if !is_reserved && !self.has_records() && self.unused() == 0 {
             self.wait_for_any(wanted).await;
@@ -165,7 +151,7 @@ impl ResponseReservation {
     #[must_use]
     pub fn add_read(&mut self, bytes: usize) -> bool {
         let missing = (self.used + bytes)
-            .min(self.memory.0.main.capacity)
+            .min(self.memory.0.main.capacity())
             .saturating_sub(self.reserved());
         if missing > 0 && !self.try_reserve(missing) {
             return false;
@@ -220,12 +206,33 @@ impl ResponseReservation {
             "a response with records does not wait for more memory"
         );
         (self.permit, self.is_short) = (None, false);
-        if bytes <= SHORT_RESPONSE_BYTES.min(self.memory.0.short.capacity) {
+        if bytes <= SHORT_RESPONSE_BYTES.min(self.memory.0.short.capacity()) {
             if !self.try_reserve(bytes) {
                 self.wait_for_any(bytes).await;
             }
         } else {
             self.permit = Some(self.memory.0.main.acquire(bytes).await);
+        }
+    }
+
+    /// Waits until `bytes` are reserved for a response that can't get shorter, such as the list of all
+    /// topics. It may use half of the memory for short responses, so that it does not wait behind slow
+    /// consumers.
+    pub async fn wait_for_list(&mut self, bytes: usize) {
+        let Pools {
+            main, short, lists, ..
+        } = &*self.memory.0;
+        assert!(
+            self.permit.is_none(),
+            "a response with memory does not wait for more"
+        );
+        let from_short = async { (lists.acquire(bytes).await, short.acquire(bytes).await) };
+        tokio::select! {
+            biased;
+            permit = main.acquire(bytes) => self.permit = Some(permit),
+            (share, permit) = from_short, if bytes <= lists.capacity() => {
+                (self.permit, self.is_short, self.list_share) = (Some(permit), true, Some(share));
+            }
         }
     }
 
@@ -241,9 +248,12 @@ impl ResponseReservation {
 
     /// Whether other responses wait for memory that this one has.
     pub fn is_contended(&self) -> bool {
-        let Pools { main, short, .. } = &*self.memory.0;
+        let Pools {
+            main, short, lists, ..
+        } = &*self.memory.0;
         let pool = if self.is_short { short } else { main };
-        self.reserved() > 0 && pool.waiters.load(Ordering::Relaxed) > 0
+        (self.reserved() > 0 && pool.is_contended())
+            || (self.list_share.is_some() && lists.is_contended())
     }
 }
 
@@ -253,22 +263,6 @@ impl Drop for ResponseReservation {
             let total = &self.memory.0.region_bytes;
             total.fetch_sub(self.region_bytes, Ordering::Relaxed);
         }
-    }
-}
-
-/// Counts a response as waiting until it is dropped.
-struct Waiter<'a>(&'a Pool);
-
-impl<'a> Waiter<'a> {
-    fn new(pool: &'a Pool) -> Self {
-        pool.waiters.fetch_add(1, Ordering::Relaxed);
-        Self(pool)
-    }
-}
-
-impl Drop for Waiter<'_> {
-    fn drop(&mut self) {
-        self.0.waiters.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

@@ -8,9 +8,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::security::Principal;
 use chronik_base::security::acl::AclOperation;
 use chronik_base::security::authorizer::Resource;
+use chronik_base::security::{Groups, Principal};
 use chronik_coordinator::runtime::RawRecord;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -162,6 +162,7 @@ impl Leader {
         let request = Request {
             caller: Caller {
                 principal: Principal::user(self.user),
+                groups: Groups::default(),
                 address: [127, 0, 0, 1].into(),
             },
             method: method.to_owned(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use chronik_config::check::{ConfigOverrides, check_broker};
+use chronik_config::topic_rules::check_topic_defaults;
 use chronik_config::{Settings, UpdateMode, broker_definitions};
 use chronik_core::metadata::{ConfigChange, ConfigResource, Image};
 use tonic::Status;
@@ -71,6 +72,9 @@ pub fn changes(
     );
     check_broker(&settings.layers(image), &wanted, true)
         .map_err(|why| Status::invalid_argument(why.to_string()))?;
+    // With this code, the operator reports the setting instead of retrying.
+    check_topic_defaults(&settings.layers(image), &wanted, true)
+        .map_err(|why| Status::invalid_argument(format!("POLICY_VIOLATION: {why}")))?;
     Ok(difference(&current, &wanted))
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use chronik_base::ids::{NodeId, PartitionEpoch, PartitionIndex, TopicPartition};
 use chronik_base::io::blocking;
+use chronik_config::Settings;
 use chronik_core::metadata::fill::{FillError, fill_moves};
 use chronik_core::metadata::{Command, ElectionKind, Image, Move, PartitionRegistration, Refused};
 use tonic::Status;
@@ -37,6 +38,7 @@ pub enum ReassignmentChange {
 
 /// Checks the targets of a reassignment request.
 pub fn plan_reassignment(
+    settings: &Settings,
     image: &Image,
     targets: &[proto::Target],
 ) -> Vec<PartitionPlan<ReassignmentChange>> {
@@ -49,7 +51,7 @@ pub fn plan_reassignment(
     let plans = targets.iter().map(|target| {
         let plan = match occurrences[&(&target.topic, target.partition)] {
             1 => find_partition(image, &target.topic, target.partition)
-                .and_then(|partition| plan_change(image, partition, target)),
+                .and_then(|partition| plan_change(settings, image, partition, target)),
             // It is unclear which of the targets is meant.
             times => Err(format!("the request names it {times} times")),
         };
@@ -63,6 +65,7 @@ pub fn plan_reassignment(
 }
 
 fn plan_change(
+    settings: &Settings,
     image: &Image,
     partition: TopicPartition,
     target: &proto::Target,
@@ -98,6 +101,10 @@ fn plan_change(
         }
         replicas.push(node.id);
     }
+    settings
+        .topic_rules(image, &target.topic)
+        .check_replicas(registration.target().len(), replicas.len())
+        .map_err(|why| format!("POLICY_VIOLATION: {why}"))?;
     let partition_epoch = target
         .partition_epoch
         .map(PartitionEpoch::try_from)
@@ -237,7 +244,7 @@ impl AdminService {
         &self,
         request: proto::ReassignPartitionsRequest,
     ) -> Result<Vec<PartitionResult>, Status> {
-        let plans = plan_reassignment(&self.image(), &request.targets);
+        let plans = plan_reassignment(&self.options.settings, &self.image(), &request.targets);
         if request.validate_only {
             return Ok(results(plans, |_| Ok(())));
         }

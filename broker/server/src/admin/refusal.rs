@@ -6,6 +6,7 @@
 
 use std::fmt::Display;
 
+use chronik_config::topic_rules::PolicyViolation;
 use chronik_core::metadata::{ClusterVersion, Image, MembershipError, ProposeError, Refused};
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
@@ -36,6 +37,11 @@ pub(super) fn invalid(attempt: &str, why: impl Display) -> Status {
     Status::invalid_argument(format!("{attempt}: {why}"))
 }
 
+/// Explains which of the cluster's rules for topics a request would break.
+pub(super) fn policy_violation(attempt: &str, why: &PolicyViolation) -> Status {
+    Status::failed_precondition(format!("{attempt}: POLICY_VIOLATION: {why}"))
+}
+
 /// Explains why a command was refused.
 pub(crate) fn refusal(attempt: &str, why: Refused) -> Status {
     let (code, advice) = match why {
@@ -49,6 +55,14 @@ pub(crate) fn refusal(attempt: &str, why: Refused) -> Status {
         Refused::InvalidAssignment => (
             Code::InvalidArgument,
             "name registered nodes, each only once, and at least one that is alive",
+        ),
+        Refused::TooManyReplicas { .. } | Refused::TooManyPartitions { .. } => (
+            Code::ResourceExhausted,
+            "delete unused topics, add nodes, or give the node more memory",
+        ),
+        Refused::TooManyEntries { .. } => (
+            Code::ResourceExhausted,
+            "delete unused ones, or give the node more memory",
         ),
         Refused::StaleOperatorLease => (
             Code::PermissionDenied,

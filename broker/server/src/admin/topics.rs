@@ -8,6 +8,7 @@ use chronik_base::ids::{NodeId, PartitionIndex, TopicId};
 use chronik_base::io::blocking;
 use chronik_config::Settings;
 use chronik_config::check::{ConfigOverrides, check_topic};
+use chronik_config::topic_rules::{PolicyViolation, TopicRules};
 use chronik_coordinator::name_pattern::NameMatcher;
 use chronik_core::metadata::placement::{MAX_NEW_PARTITIONS, place_in};
 use chronik_core::metadata::topic_names::{
@@ -22,7 +23,7 @@ use super::partition_requests::MAX_MOVES_PER_COMMAND;
 use super::proto::{
     ApplyTopicRequest, ApplyTopicResponse, DeleteTopicRequest, DeleteTopicResponse,
 };
-use super::refusal::{invalid, mirror_topic_refusal, refusal};
+use super::refusal::{invalid, mirror_topic_refusal, policy_violation, refusal};
 use super::replica_plan::{CandidateNode, plan_replicas};
 use super::service::AdminService;
 
@@ -113,6 +114,11 @@ impl AdminService {
                 "{attempt}: delete.topic.enable is false"
             )));
         }
+        let protection = self
+            .options
+            .settings
+            .check_not_protected(&image, &topic.name);
+        protection.map_err(|why| policy_violation(&attempt, &why))?;
         let command = Command::DeleteTopic(topic.id);
         match self
             .try_propose(&attempt, request.operator_epoch, command)
@@ -210,6 +216,14 @@ impl TopicPlanner {
         Ok(commands)
     }
 
+    fn check_rules(
+        &self,
+        check: impl FnOnce(&TopicRules<'_>) -> Result<(), PolicyViolation>,
+    ) -> Result<(), Status> {
+        check(&self.settings.topic_rules(&self.image, &self.request.topic))
+            .map_err(|why| policy_violation(&self.attempt, &why))
+    }
+
     fn new_topic(&self) -> Result<NewTopic, Status> {
         let request = &self.request;
         check_collision(&self.image, &request.topic).map_err(|why| invalid(&self.attempt, why))?;
@@ -218,7 +232,7 @@ impl TopicPlanner {
         let or_default = |given: Option<u32>, default: i32| {
             given.map_or(default.max(0) as usize, |given| given as usize)
         };
-        Ok(NewTopic {
+        let topic = NewTopic {
             name: request.topic.clone(),
             id: TopicId::random(),
             assignment: self.place(
@@ -229,7 +243,9 @@ impl TopicPlanner {
                 ),
             )?,
             configs: configs.into_iter().collect(),
-        })
+        };
+        self.check_rules(|rules| rules.check_new(&topic))?;
+        Ok(topic)
     }
 
     /// The topic's settings after the request.
@@ -252,7 +268,9 @@ impl TopicPlanner {
     fn config_change(&self, topic: &Topic) -> Result<Option<Command>, Status> {
         let resource = ConfigResource::Topic(Arc::clone(&topic.name));
         let current = super::configs::overrides(&self.image, &resource);
-        let changes = super::configs::difference(&current, &self.wanted_configs(&current)?);
+        let wanted = self.wanted_configs(&current)?;
+        self.check_rules(|rules| rules.check_settings(&current, &wanted))?;
+        let changes = super::configs::difference(&current, &wanted);
         Ok((!changes.is_empty()).then_some(Command::SetConfigs { resource, changes }))
     }
 
@@ -268,6 +286,7 @@ impl TopicPlanner {
         if wanted <= existing {
             return Ok(None);
         }
+        self.check_rules(|rules| rules.check_partitions(wanted))?;
         let replicas = self.request.replication_factor;
         let replicas = replicas.map_or_else(|| replication_factor(topic), |it| it as usize);
         Ok(Some(Command::CreatePartitions {
@@ -304,6 +323,8 @@ impl TopicPlanner {
         {
             return Ok(vec![]);
         }
+        let most = topic.partitions.iter().map(|it| it.target().len()).max();
+        self.check_rules(|rules| rules.check_replicas(most.unwrap_or(0), wanted))?;
         // A node that restarts keeps its replicas.
         let candidates = self.image.nodes_for_replicas().map(|node| CandidateNode {
             node: node.id.get(),

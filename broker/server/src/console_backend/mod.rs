@@ -1,7 +1,7 @@
 //! The node behind the web console (`chronik_console`). It exists only while the console is on.
 //!
 //! - [`NodeBackend`] gives the console clients, logins and answers, of this node or of another one.
-//! - `sessions` has the sessions that this node has opened.
+//! - `sessions` has the sessions that this node has opened, and `refresh` renews those of single sign-on.
 //! - `provider` logs people in at an OpenID provider, and `schemas` reaches the schema registry.
 //! - `service` serves the consoles of other nodes over gRPC, and `peers` calls them.
 //! - `answers` answers queries, within the `rights` of the caller.
@@ -13,6 +13,7 @@ mod lags;
 mod peers;
 mod proto;
 mod provider;
+mod refresh;
 mod rights;
 mod schemas;
 mod service;
@@ -27,7 +28,7 @@ use std::sync::{Arc, Weak};
 
 use chronik_base::ids::NodeId;
 use chronik_base::io::net::{Network, Stream};
-use chronik_base::security::Principal;
+use chronik_base::security::Identity;
 use chronik_base::security::acl::AclOperation;
 use chronik_base::security::authorizer::Resource;
 use chronik_client::{Connector, NetworkClient};
@@ -52,6 +53,7 @@ use self::lags::GroupLags;
 use self::peers::ConsolePeers;
 pub(crate) use self::proto::console_server::ConsoleServer;
 pub(crate) use self::provider::Provider;
+use self::refresh::{Login, SessionState};
 use self::rights::Rights;
 pub(crate) use self::schemas::Schemas;
 pub(crate) use self::service::ConsoleService;
@@ -105,7 +107,7 @@ pub(crate) struct NodeBackend {
     node_runtime: Handle,
     connections: InProcessListener,
     peers: ConsolePeers,
-    sessions: Mutex<Sessions<WebLogin>>,
+    sessions: Mutex<Sessions<Login>>,
     started_at_ms: i64,
     timeline: Arc<Timeline>,
     traffic: Mutex<TrafficSampler>,
@@ -207,20 +209,6 @@ impl NodeBackend {
             Credentials::Token(token) => authenticator.check_token(token, address).await,
         };
         login.map_err(login_error)
-    }
-
-    fn open_own_session(&self, login: WebLogin) -> SessionTicket {
-        let (principal, valid_for) = (login.principal.clone(), login.valid_for);
-        let now = self.broker.clock.monotonic();
-        self.sessions.lock().open(principal, login, valid_for, now)
-    }
-
-    /// The principal of a session that this node has opened.
-    fn own_session(&self, id: &str) -> Option<Principal> {
-        let image = self.broker.metadata.image();
-        let sessions = self.sessions.lock();
-        let (principal, login) = sessions.find(id, self.broker.clock.monotonic())?;
-        (!login.is_revoked(image.scram_users())).then(|| principal.clone())
     }
 
     /// The node that has opened a session, if it is another one that is registered.
@@ -325,8 +313,8 @@ impl Backend for NodeBackend {
         &self,
         credentials: Credentials,
         address: IpAddr,
-    ) -> BoxFuture<'_, Result<Principal, LoginError>> {
-        Box::pin(async move { Ok(self.log_in(credentials, address).await?.principal) })
+    ) -> BoxFuture<'_, Result<Identity, LoginError>> {
+        Box::pin(async move { Ok(self.log_in(credentials, address).await?.identity) })
     }
 
     fn open_session(
@@ -334,7 +322,9 @@ impl Backend for NodeBackend {
         credentials: Credentials,
         address: IpAddr,
     ) -> BoxFuture<'_, Result<SessionTicket, LoginError>> {
-        Box::pin(async move { Ok(self.open_own_session(self.log_in(credentials, address).await?)) })
+        Box::pin(async move {
+            Ok(self.open_own_session(self.log_in(credentials, address).await?, None))
+        })
     }
 
     fn begin_provider_login(&self) -> BoxFuture<'_, Result<ProviderLogin, String>> {
@@ -354,21 +344,29 @@ impl Backend for NodeBackend {
     ) -> BoxFuture<'a, Result<SessionTicket, LoginError>> {
         Box::pin(async move {
             let provider = self.provider.as_ref().ok_or(LoginError::Refused)?;
-            Ok(self.open_own_session(provider.finish(answer, address).await?))
+            let (login, refresh) = provider.finish(answer, address).await?;
+            Ok(self.open_own_session(login, refresh))
         })
     }
 
-    fn find_session<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<Principal, LoginError>> {
+    fn find_session<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<Identity, LoginError>> {
         Box::pin(async move {
-            let principal = match self.peer_with_session(id) {
-                Some(peer) => self
-                    .peers
-                    .find_session(peer, id)
-                    .await
-                    .map_err(LoginError::Unavailable)?,
-                None => self.own_session(id),
-            };
-            principal.ok_or(LoginError::Refused)
+            // The console limits the time of a request, and the provider that of a refresh.
+            loop {
+                let state = match self.peer_with_session(id) {
+                    Some(peer) => self
+                        .peers
+                        .find_session(peer, id)
+                        .await
+                        .map_err(LoginError::Unavailable)?,
+                    None => self.own_session(id).await,
+                };
+                match state {
+                    SessionState::Open(identity) => return Ok(identity),
+                    SessionState::Refreshing => {}
+                    SessionState::Closed => return Err(LoginError::Refused),
+                }
+            }
         })
     }
 
@@ -397,11 +395,12 @@ impl Connector for CallerConnector {
     fn connect(&self, node: i32) -> BoxFuture<'_, io::Result<Box<dyn Stream>>> {
         let open = async move {
             let backend = self.backend.upgrade().ok_or("this node is stopping")?;
-            let Caller { principal, address } = &self.caller;
             if let Some(peer) = backend.peer(node)? {
                 return backend.peers.connect(peer, &self.caller).await;
             }
-            let stream = backend.connections.connect(principal.clone(), *address);
+            let stream = backend
+                .connections
+                .connect(self.caller.identity(), self.caller.address);
             stream.map_err(|why| why.to_string())
         };
         Box::pin(async move {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use chronik_base::ids::NodeId;
 use chronik_base::io::grpc;
 use chronik_base::io::net::Network;
-use chronik_base::security::Principal;
 use chronik_console::NODE_TIMEOUT;
 use chronik_console::backend::Caller;
 use chronik_console::facts::{Answer, Query};
@@ -19,6 +18,7 @@ use tonic::{Code, Response, Status};
 
 use super::proto::console_client::ConsoleClient;
 use super::proto::{CHUNK_BYTES, Chunk, Question, SessionId, read_chunks, write_chunks};
+use super::refresh::SessionState;
 
 const MAX_ANSWER_BYTES: usize = 64 << 20;
 
@@ -73,12 +73,12 @@ impl ConsolePeers {
         &self,
         node: NodeId,
         id: &str,
-    ) -> Result<Option<Principal>, String> {
+    ) -> Result<SessionState, String> {
         let id = SessionId { id: id.to_owned() };
         let call = self.call(node, |mut client| {
             Box::pin(async move { client.find_session(id).await })
         });
-        Ok(call.await?.principal.and_then(|it| it.parse().ok()))
+        Ok(call.await?.into())
     }
 
     pub(super) async fn end_session(&self, node: NodeId, id: &str) -> Result<(), String> {

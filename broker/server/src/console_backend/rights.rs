@@ -33,6 +33,7 @@ impl<'a> Rights<'a> {
                 config,
                 acls: self.image.acls(),
                 principal: &self.caller.principal,
+                groups: &self.caller.groups,
                 address: self.caller.address,
             };
             authorizer.decide(operation, resource).allows()

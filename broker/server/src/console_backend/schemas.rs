@@ -33,8 +33,16 @@ impl Schemas {
     pub(super) fn registry(&self, caller: &Caller) -> Option<SchemaRegistry> {
         let own = || {
             let registry = Arc::clone(&self.own);
-            let Caller { principal, address } = caller.clone();
-            let caller = chronik_registry::Caller { principal, address };
+            let Caller {
+                principal,
+                groups,
+                address,
+            } = caller.clone();
+            let caller = chronik_registry::Caller {
+                principal,
+                groups,
+                address,
+            };
             Arc::new(RegistryClient::of_local(Box::new(CallersRegistry {
                 registry,
                 caller,

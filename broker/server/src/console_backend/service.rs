@@ -64,7 +64,7 @@ impl Console for ConsoleService {
         let backend = self.backend()?;
         let stream = backend
             .connections
-            .connect(caller.principal, caller.address);
+            .connect(caller.identity(), caller.address);
         let stream = stream.map_err(|why| Status::unavailable(why.to_string()))?;
         let (reader, writer) = tokio::io::split(stream);
         backend.runtime.spawn(write_chunks(chunks, writer));
@@ -96,9 +96,8 @@ impl Console for ConsoleService {
         &self,
         request: Request<SessionId>,
     ) -> Result<Response<SessionOwner>, Status> {
-        let principal = self.backend()?.own_session(&request.get_ref().id);
-        let principal = principal.map(|it| it.to_string());
-        Ok(Response::new(SessionOwner { principal }))
+        let state = self.backend()?.own_session(&request.get_ref().id).await;
+        Ok(Response::new(state.into()))
     }
 
     async fn end_session(
@@ -106,6 +105,6 @@ impl Console for ConsoleService {
         request: Request<SessionId>,
     ) -> Result<Response<SessionOwner>, Status> {
         self.backend()?.sessions.lock().end(&request.get_ref().id);
-        Ok(Response::new(SessionOwner { principal: None }))
+        Ok(Response::new(SessionOwner::default()))
     }
 }

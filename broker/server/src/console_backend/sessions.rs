@@ -15,6 +15,13 @@ const MAX_LIFETIME: Duration = Duration::from_hours(12);
 /// Beyond these limits, the session that would end first makes room.
 const MAX_SESSIONS: usize = 10_000;
 const MAX_SESSIONS_PER_PRINCIPAL: usize = 64;
+/// Of the groups and refresh tokens of all sessions.
+const MAX_HEAP_BYTES: usize = 16 << 20;
+
+pub(super) trait HeapSize {
+    /// The bytes of the parts whose size an identity provider decides.
+    fn heap_size(&self) -> usize;
+}
 
 /// `L` is what is known about a login.
 pub(super) struct Sessions<L> {
@@ -37,13 +44,13 @@ fn hash(id: &str) -> Vec<u8> {
     ScramMechanism::Sha256.hash(id.as_bytes())
 }
 
-impl<L> Sessions<L> {
+impl<L: HeapSize> Sessions<L> {
     pub(super) fn new(node: NodeId) -> Self {
         let by_hash = HashMap::new();
         Self { node, by_hash }
     }
 
-    /// `valid_for` is the lifetime of the credentials, if they expire.
+    /// `valid_for` is the lifetime of the credentials, if they expire and can't be refreshed.
     pub(super) fn open(
         &mut self,
         principal: Principal,
@@ -63,7 +70,21 @@ impl<L> Sessions<L> {
             ends_at: now + lifetime,
         };
         self.by_hash.insert(hash(&id), session);
+        self.limit_memory();
         SessionTicket { id, lifetime }
+    }
+
+    /// Must be called when a login has grown.
+    pub(super) fn limit_memory(&mut self) {
+        while self
+            .by_hash
+            .values()
+            .map(|it| it.login.heap_size())
+            .sum::<usize>()
+            > MAX_HEAP_BYTES
+        {
+            self.make_room(0, |it| it.login.heap_size() > 0);
+        }
     }
 
     fn make_room(&mut self, limit: usize, counts: impl Fn(&Session<L>) -> bool) {
@@ -75,9 +96,9 @@ impl<L> Sessions<L> {
         }
     }
 
-    pub(super) fn find(&self, id: &str, now: Duration) -> Option<(&Principal, &L)> {
-        let session = self.by_hash.get(&hash(id)).filter(|it| now < it.ends_at)?;
-        Some((&session.principal, &session.login))
+    pub(super) fn find(&mut self, id: &str, now: Duration) -> Option<&mut L> {
+        let session = self.by_hash.get_mut(&hash(id))?;
+        (now < session.ends_at).then_some(&mut session.login)
     }
 
     pub(super) fn end(&mut self, id: &str) {
@@ -91,6 +112,28 @@ mod tests {
 
     const NODE: NodeId = NodeId::new(7);
 
+    impl HeapSize for usize {
+        fn heap_size(&self) -> usize {
+            *self
+        }
+    }
+
+    #[test]
+    fn large_logins_end_the_oldest_sessions_that_take_memory() {
+        let mut sessions = Sessions::new(NODE);
+        let half = MAX_HEAP_BYTES / 2;
+        let tickets = [(0, 0), (1, half), (2, half), (3, 1)].map(|(second, bytes)| {
+            sessions.open(
+                Principal::user("a"),
+                bytes,
+                None,
+                Duration::from_secs(second),
+            )
+        });
+        let are_open = tickets.map(|it| sessions.find(&it.id, Duration::ZERO).is_some());
+        assert_eq!(are_open, [true, false, true, true]);
+    }
+
     #[test]
     fn a_session_ends_at_logout_with_its_token_or_after_twelve_hours() {
         let mut sessions = Sessions::new(NODE);
@@ -100,7 +143,7 @@ mod tests {
             (Some(minute), minute),
             (Some(Duration::MAX), MAX_LIFETIME),
         ] {
-            let ticket = sessions.open(Principal::user("a"), (), valid_for, Duration::ZERO);
+            let ticket = sessions.open(Principal::user("a"), 0_usize, valid_for, Duration::ZERO);
             assert_eq!(
                 (issuer(&ticket.id), ticket.lifetime),
                 (Some(NODE), lifetime)
@@ -117,11 +160,17 @@ mod tests {
     fn many_logins_of_one_user_end_only_sessions_of_that_user() {
         let mut sessions = Sessions::new(NODE);
         let mut open = |user, second| {
-            sessions.open(Principal::user(user), (), None, Duration::from_secs(second))
+            sessions.open(
+                Principal::user(user),
+                0_usize,
+                None,
+                Duration::from_secs(second),
+            )
         };
         let other = open("other", 0);
         let own: Vec<_> = (1..=100).map(|second| open("busy", second)).collect();
-        let is_open = |ticket: &SessionTicket| sessions.find(&ticket.id, Duration::ZERO).is_some();
+        let mut is_open =
+            |ticket: &SessionTicket| sessions.find(&ticket.id, Duration::ZERO).is_some();
         assert!(is_open(&other));
         assert_eq!(
             own.iter().position(is_open),

@@ -8,15 +8,15 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use axum::Router;
-use axum::extract::{ConnectInfo, DefaultBodyLimit, State};
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::extract::{ConnectInfo, DefaultBodyLimit, Query, State};
+use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use chronik_base::io::net::tls::acceptor::ReloadingAcceptor;
 use chronik_base::logging::LogLevelHandle;
 use chronik_core::log::{DirState, LogDirs};
 use connections::HttpLimits;
-use metrics::{ExpositionFormat, NodeMetrics};
+use metrics::{Detail, ExpositionFormat, NodeMetrics, PageError, accepts_gzip};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -130,21 +130,36 @@ fn ready_text(logs: Option<&Arc<LogDirs>>) -> String {
         .collect()
 }
 
-async fn get_metrics(State(state): State<HttpState>, headers: HeaderMap) -> Response {
+#[derive(serde::Deserialize)]
+struct MetricsQuery {
+    #[serde(default)]
+    by: Detail,
+}
+
+async fn get_metrics(
+    State(state): State<HttpState>,
+    Query(query): Query<MetricsQuery>,
+    headers: HeaderMap,
+) -> Response {
     let Some(metrics) = state.metrics.get() else {
         return (StatusCode::SERVICE_UNAVAILABLE, "starting\n").into_response();
     };
-    // A client may split the list of accepted formats over several headers.
-    let accept = headers.get_all(header::ACCEPT).iter();
-    let accept: Vec<&str> = accept.filter_map(|value| value.to_str().ok()).collect();
-    let format = ExpositionFormat::negotiate(&accept.join(","));
-    match metrics.encode(format).await {
-        Ok(text) => ([(header::CONTENT_TYPE, format.content_type())], text).into_response(),
-        Err(error) => (
-            StatusCode::INTERNAL_SERVER_ERROR,
-            format!("cannot encode the metrics: {error}\n"),
-        )
-            .into_response(),
+    // A client may split a list over several headers.
+    let list = |name: HeaderName| {
+        let values = headers.get_all(name).iter();
+        let values: Vec<&str> = values.filter_map(|value| value.to_str().ok()).collect();
+        values.join(",")
+    };
+    let format = ExpositionFormat::negotiate(&list(header::ACCEPT));
+    match metrics.page(format, query.by).await {
+        Ok(page) => page.respond(accepts_gzip(&list(header::ACCEPT_ENCODING))),
+        Err(error) => {
+            let status = match error {
+                PageError::Encoding(_) => StatusCode::INTERNAL_SERVER_ERROR,
+                PageError::TooManyUnread => StatusCode::SERVICE_UNAVAILABLE,
+            };
+            (status, format!("{error}\n")).into_response()
+        }
     }
 }
 

@@ -13,6 +13,7 @@ use chronik_config::Settings;
 use chronik_coordinator::Coordinators;
 use chronik_coordinator::high_watermarks::HighWatermarks;
 use chronik_coordinator::peers::PeerAuthenticator;
+use chronik_coordinator::peers::proto::dead_letters_server::DeadLettersServer;
 use chronik_coordinator::peers::proto::partition_leaders_server::PartitionLeadersServer;
 use chronik_coordinator::peers::proto::share_groups_server::ShareGroupsServer;
 use chronik_coordinator::peers::proto::transactions_server::TransactionsServer;
@@ -21,6 +22,7 @@ use chronik_coordinator::transaction::TransactionService;
 use chronik_core::metadata::quorum::QuorumView;
 use chronik_core::raft::{LocalNode, PeersService, RaftNode};
 use chronik_core::stream::{LoadMeter, ReplicaManager};
+use chronik_kafka::share_partition::{DeadLetterService, SharePartitions};
 use chronik_mirror::proto::mirror_peers_server::MirrorPeersServer;
 use chronik_mirror::proto::mirrors_server::MirrorsServer;
 use chronik_mirror::{MirrorPeerService, MirrorService, Mirroring};
@@ -88,6 +90,7 @@ pub(super) struct GrpcServer {
     admin: DeferredService<AuthenticatedAdmin>,
     transactions: PeerService<TransactionsServer<TransactionService>>,
     share_groups: PeerService<ShareGroupsServer<ShareCoordinator>>,
+    dead_letters: PeerService<DeadLettersServer<DeadLetterService>>,
     partition_leaders: PeerService<PartitionLeadersServer<HighWatermarks>>,
     mirrors: DeferredService<InterceptedService<MirrorsServer<MirrorService>, CallerAuthenticator>>,
     mirror_peers: PeerService<MirrorPeersServer<MirrorPeerService>>,
@@ -113,6 +116,7 @@ impl GrpcServer {
         let admin = DeferredService::new(stop_requests.clone());
         let transactions = DeferredService::new(stop_requests.clone());
         let share_groups = DeferredService::new(stop_requests.clone());
+        let dead_letters = DeferredService::new(stop_requests.clone());
         let partition_leaders = DeferredService::new(stop_requests.clone());
         let mirrors = DeferredService::new(stop_requests.clone());
         let mirror_peers = DeferredService::new(stop_requests.clone());
@@ -123,6 +127,7 @@ impl GrpcServer {
             .add_service(admin.clone())
             .add_service(transactions.clone())
             .add_service(share_groups.clone())
+            .add_service(dead_letters.clone())
             .add_service(partition_leaders.clone())
             .add_service(mirrors.clone())
             .add_service(mirror_peers.clone())
@@ -139,6 +144,7 @@ impl GrpcServer {
             admin,
             transactions,
             share_groups,
+            dead_letters,
             partition_leaders,
             mirrors,
             mirror_peers,
@@ -174,7 +180,12 @@ impl GrpcServer {
     }
 
     /// Starts to serve the coordinators and partition leaders of other nodes.
-    pub(super) fn serve_coordinators(&self, local_node: &LocalNode, coordinators: &Coordinators) {
+    pub(super) fn serve_coordinators(
+        &self,
+        local_node: &LocalNode,
+        coordinators: &Coordinators,
+        shares: &Arc<SharePartitions>,
+    ) {
         let authenticator = PeerAuthenticator {
             cluster: local_node.cluster_id.as_str().into(),
         };
@@ -182,6 +193,9 @@ impl GrpcServer {
             ShareGroupsServer::from_arc(coordinators.share_groups.coordinator.clone());
         self.share_groups
             .set(InterceptedService::new(share_groups, authenticator.clone()));
+        let dead_letters = DeadLetterService::new(shares).into_server();
+        self.dead_letters
+            .set(InterceptedService::new(dead_letters, authenticator.clone()));
         let leaders = PartitionLeadersServer::from_arc(coordinators.groups.high_watermarks.clone());
         self.partition_leaders
             .set(InterceptedService::new(leaders, authenticator.clone()));

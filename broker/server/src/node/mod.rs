@@ -36,6 +36,7 @@ mod mirror;
 mod rack;
 mod raft_group;
 mod remote;
+mod replica_limit;
 mod replica_peers;
 mod replication;
 mod restore;
@@ -364,6 +365,9 @@ impl Planes {
         let remote = remote::start(store, &io, &raft, &partitions, &settings, &mut remote_tasks);
         // Only now do all logs have the settings of their topics.
         maintenance::spawn(&storage, &settings, &raft, &mut replica_tasks);
+        replica_tasks.spawn("publish the limit of replicas", |stop| {
+            replica_limit::publish(raft.clone(), settings.clone(), partitions.clone(), stop)
+        });
         replica_tasks.spawn("move replicas between data directories", |stop| {
             move_replicas(partitions.clone(), stop).err_into()
         });
@@ -407,7 +411,7 @@ impl Planes {
             &coordinators.share_groups.coordinator,
             remote.as_ref().map(|it| it.reader.clone()),
         );
-        grpc_server.serve_coordinators(&local_node, &coordinators);
+        grpc_server.serve_coordinators(&local_node, &coordinators, &shares);
         let (admin, quorum) = grpc_server.serve_admin(
             &local_node,
             (&io, &clock),
@@ -495,7 +499,9 @@ impl Planes {
             withdrawn: self.withdrawal.subscribe(),
             audit: AuditLog::default(),
             diagnostics: has_console.then(|| Diagnostics::new(self.clock.clone())),
-            fetch_sessions: Arc::new(FetchSessionCache::new(slots)),
+            fetch_sessions: Arc::new(
+                FetchSessionCache::new(slots).within(sizes.resources.memory_bytes),
+            ),
             offload: OffloadPools::new(&sizes),
             response_memory: ResponseMemory::new(sizes.response_bytes),
             fenced_brokers: FencedBrokers::new(self.prober.clone()),

@@ -11,7 +11,7 @@ use axum::extract::{Extension, Request};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
-use chronik_base::security::Principal;
+use chronik_base::security::Identity;
 use chronik_base::security::acl::AclOperation;
 use chronik_base::security::authorizer::Resource;
 use chronik_base::security::scram::ScramMechanism;
@@ -36,7 +36,9 @@ const MAX_BODIES_KIB: usize = 32 << 10;
 /// The same for the responses that are being sent. Those of less than a unit don't count.
 const MAX_RESPONSE_UNITS: usize = 2 << 10;
 const RESPONSE_UNIT_BYTES: usize = 64 << 10;
-const MAX_LOGINS: usize = 10_000;
+/// The memory of the known logins, and that of one without its groups.
+const MAX_LOGINS_BYTES: usize = 4 << 20;
+const LOGIN_BYTES: usize = 256;
 /// A token is checked again after this time, because its key may have been withdrawn.
 const MAX_LOGIN_AGE: Duration = Duration::from_mins(5);
 
@@ -58,11 +60,13 @@ impl BrokerAccess {
 
 impl Access for BrokerAccess {
     fn allows(&self, caller: &Caller, operation: AclOperation, resource: Resource<'_>) -> bool {
-        self.requester(caller).may(operation, resource, false)
+        self.requester(caller)
+            .may(&caller.groups, operation, resource, false)
     }
 
     fn authorize(&self, caller: &Caller, operation: AclOperation, resource: Resource<'_>) -> bool {
-        self.requester(caller).may(operation, resource, true)
+        self.requester(caller)
+            .may(&caller.groups, operation, resource, true)
     }
 }
 
@@ -108,11 +112,17 @@ struct Gate {
     /// `None` if the listener has no SASL.
     authenticator: Option<WebAuthenticator>,
     is_loopback: bool,
-    /// The logins that have succeeded and their ends, by the hash of their header. Hashing a password for each
-    /// request would take longer than the request.
-    logins: Mutex<HashMap<Vec<u8>, (WebLogin, Instant)>>,
+    logins: Mutex<KnownLogins>,
     bodies: Semaphore,
     responses: Arc<Semaphore>,
+}
+
+/// The logins that have succeeded. Hashing a password for each request would take longer than the request.
+#[derive(Default)]
+struct KnownLogins {
+    /// With their ends, by the hash of their header.
+    by_hash: HashMap<Vec<u8>, (WebLogin, Instant)>,
+    bytes: usize,
 }
 
 /// The body of a response, which has its share of the memory until it is sent.
@@ -162,9 +172,9 @@ impl Gate {
         let (head, body) = request.into_parts();
         let headers = &head.headers;
         self.keep_other_sites_out(headers)?;
-        let principal = match &self.authenticator {
+        let Identity { principal, groups } = match &self.authenticator {
             Some(authenticator) => self.log_in(authenticator, headers, client.address).await?,
-            None => client.principal,
+            None => client.principal.into(),
         };
         let size = hyper::body::Body::size_hint(&body);
         let too_large = || {
@@ -191,6 +201,7 @@ impl Gate {
         let request = chronik_registry::Request {
             caller: Caller {
                 principal,
+                groups,
                 address: client.address,
             },
             method: head.method.to_string(),
@@ -246,14 +257,14 @@ impl Gate {
         authenticator: &WebAuthenticator,
         headers: &HeaderMap,
         address: IpAddr,
-    ) -> Result<Principal, ApiError> {
+    ) -> Result<Identity, ApiError> {
         let authorization = text(headers, "authorization");
         let key = ScramMechanism::Sha256.hash(authorization.as_bytes());
-        if let Some((login, end)) = self.logins.lock().get(&key)
+        if let Some((login, end)) = self.logins.lock().by_hash.get(&key)
             && Instant::now() < *end
             && !login.is_revoked(self.broker.metadata.image().scram_users())
         {
-            return Ok(login.principal.clone());
+            return Ok(login.identity.clone());
         }
         let login = match from_authorization(authorization) {
             Some(Credentials::Password { user, password }) => {
@@ -275,12 +286,13 @@ impl Gate {
             + login
                 .valid_for
                 .map_or(MAX_LOGIN_AGE, |it| it.min(MAX_LOGIN_AGE));
-        let (mut logins, principal) = (self.logins.lock(), login.principal.clone());
-        if logins.len() >= MAX_LOGINS {
-            logins.clear();
+        let (mut logins, identity) = (self.logins.lock(), login.identity.clone());
+        if logins.bytes >= MAX_LOGINS_BYTES {
+            *logins = KnownLogins::default();
         }
-        logins.insert(key, (login, end));
-        Ok(principal)
+        logins.bytes += LOGIN_BYTES + identity.groups.bytes();
+        logins.by_hash.insert(key, (login, end));
+        Ok(identity)
     }
 }
 

@@ -26,6 +26,7 @@ fn the_first_seeds_find_no_bug_and_do_every_kind_of_work() {
         "assignments by KIP-848",
         "redeliveries",
         "records accepted or rejected",
+        "dead letters",
     ] {
         assert!(counts.get(event) > 0, "no {event} in: {counts}");
     }

@@ -161,7 +161,8 @@ impl Uplink {
             let kafka = InProcessListener::new(broker, id, Arc::default(), Handle::current());
             let mut relays = JoinSet::new();
             while let Ok(mut outer) = listener.accept().await {
-                if let Ok(mut inner) = kafka.connect(Principal::anonymous(), outer.peer.ip()) {
+                if let Ok(mut inner) = kafka.connect(Principal::anonymous().into(), outer.peer.ip())
+                {
                     relays.spawn(
                         async move { copy_bidirectional(&mut outer.stream, &mut inner).await },
                     );

@@ -23,6 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_base::ids::TopicPartition;
+use chronik_base::limit::Limit;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -454,6 +455,11 @@ impl LogDirs {
 
     pub fn counters(&self) -> Arc<LogCounters> {
         Arc::clone(&self.node().counters)
+    }
+
+    /// `chronik.max.producer.states`, and its use by all logs.
+    pub fn producer_limit(&self) -> &Arc<Limit> {
+        &self.node().producer_limit
     }
 
     /// The traffic of clients by topic, ordered by name, since the start of this node.

@@ -17,13 +17,19 @@ use crate::log::format::FormatFeature;
 /// Limits the log lines about postponed work.
 static POSTPONED: RateLimitedLog = RateLimitedLog::new("postponed background work");
 
+/// How often idle files are closed. A file is closed after one to two such intervals without use.
+const IDLE_FILES_INTERVAL_MS: u64 = 60_000;
+
 /// When each kind of work was done last, ms of the monotonic clock.
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
     checkpoint: Option<u64>,
     retention: Option<u64>,
+    idle_files: Option<u64>,
     /// Whether the last check of the retention had no time for expiry. The next is due once there is one.
     awaits_time: bool,
+    /// The idle time from which producers were evicted last. `None` unless their limit is near.
+    pub(super) eviction_idle_ms: Option<u64>,
 }
 
 /// Whether work is due again. If so, notes that it is done now.
@@ -37,10 +43,23 @@ pub(super) fn take_turn(last: &mut Option<u64>, now_ms: u64, interval_ms: u64) -
 
 impl LogManager {
     /// Does all background work that is due, except compaction: new segments by age, retention,
-    /// checkpoints, deletions, and accepting appends again after a full disk. If the disk is full,
-    /// the work is postponed. Blocks. To be called about every second.
+    /// checkpoints, deletions, closing idle files, and accepting appends again after a full disk. If the
+    /// disk is full, the work is postponed. Blocks. To be called about every second.
     pub fn maintain(&self) -> Result<(), LogError> {
+        self.close_idle_files();
         postpone_if_full(self.maintain_now())
+    }
+
+    fn close_idle_files(&self) {
+        let now_ms = self.monotonic_ms();
+        let is_due = take_turn(
+            &mut self.schedule.lock().idle_files,
+            now_ms,
+            IDLE_FILES_INTERVAL_MS,
+        );
+        if is_due {
+            self.context.wal.close_idle_files();
+        }
     }
 
     /// Changes the options. Work that is already running keeps the old ones, except for the
@@ -49,6 +68,7 @@ impl LogManager {
         self.context
             .set_compaction_rate(options.cleaner_io_bytes_per_second);
         self.context.read_ahead.set_limit(options.read_ahead_bytes);
+        (self.context.producer_limit()).set_max(options.max_producer_states);
         *self.options.lock() = options;
     }
 
@@ -133,6 +153,7 @@ impl LogManager {
             log.resume_after_full_disk();
             log.forget_idle_readers(monotonic_ms);
         }
+        self.evict_producers(&logs, &options);
         let mut logs_with_old_segments = Vec::new();
         if retention_is_due {
             let expiration_ms = self.producer_expiration_ms(&options);

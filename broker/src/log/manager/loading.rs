@@ -11,9 +11,11 @@ use chronik_base::io::disk::{Disk, OpenMode};
 use chronik_base::record::batch::{BatchHeader, HEADER_BYTES};
 
 use super::is_topic_folder;
+use super::producer_limit::evict_after_recovery;
 use super::stray::StrayFolder;
 use crate::log::checkpoint::{Checkpoint, LogCheckpoint, SegmentCheckpoint};
 use crate::log::config::LogConfig;
+use crate::log::config::LogManagerOptions;
 use crate::log::context::LogContext;
 use crate::log::error::LogError;
 use crate::log::files::{self, DELETED_SUFFIX};
@@ -77,14 +79,15 @@ pub(super) fn find_partition_folders(
     Ok(folders)
 }
 
-/// Opens the logs in all directories, on up to `threads` threads.
+/// Opens the logs in all directories, on several threads.
 pub(super) fn open_logs(
     context: &Arc<LogContext>,
     folders: &[PartitionFolder],
     checkpoint: &Checkpoint,
     mode: RecoveryMode,
-    threads: usize,
+    options: &LogManagerOptions,
 ) -> Result<Vec<Arc<Log>>, LogError> {
+    let threads = options.recovery_threads;
     let mut topics = on_threads(folders, threads, |folder| {
         match files::read_topic_id(&*context.disk, &folder.path) {
             Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(None),
@@ -98,7 +101,9 @@ pub(super) fn open_logs(
             return remove_unknown_folder(context, folder).map(|()| None);
         };
         let checkpoint = checkpoint.get(&folder.id(topic));
-        open_log(context, folder, topic, checkpoint, mode).map(Some)
+        let log = open_log(context, folder, topic, checkpoint, mode)?;
+        evict_after_recovery(context, &log, folders.len(), options);
+        Ok(Some(log))
     })?;
     Ok(logs.into_iter().flatten().collect())
 }

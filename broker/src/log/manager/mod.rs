@@ -6,6 +6,7 @@ mod checkpoints;
 mod cleaner;
 pub(super) mod loading;
 pub(super) mod lost_logs;
+mod producer_limit;
 mod scrubber;
 pub(super) mod seal;
 mod stray;
@@ -160,6 +161,7 @@ impl LogManager {
             read_ahead: Arc::new(ReadAheadPool::new(options.read_ahead_bytes)),
         });
         context.set_compaction_rate(options.cleaner_io_bytes_per_second);
+        (context.producer_limit()).set_max(options.max_producer_states);
         let is_synced = checkpoint_status != CheckpointStatus::CleanShutdown;
         if is_synced && !folders.is_empty() {
             // A killed process leaves data in the page cache. One sync for all files makes
@@ -188,7 +190,7 @@ impl LogManager {
             stored_end_state.max(EndState::Unverified)
         };
         let mut logs = LogTable::default();
-        for log in open_logs(&context, &folders, &loaded, mode, options.recovery_threads)? {
+        for log in open_logs(&context, &folders, &loaded, mode, &options)? {
             logs.insert(log);
         }
         // Recovery may have written the file.

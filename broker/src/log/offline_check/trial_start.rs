@@ -120,5 +120,7 @@ fn manager_options() -> LogManagerOptions {
         is_internal_topic: |_| false,
         cleaner_io_bytes_per_second: None,
         producer_id_expiration_ms: u64::MAX,
+        max_producer_states: u64::MAX,
+        producer_eviction_idle_ms: u64::MAX,
     }
 }

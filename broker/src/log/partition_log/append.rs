@@ -50,6 +50,11 @@ impl Log {
         }
     }
 
+    /// Whether the log has state of this producer.
+    pub fn has_producer(&self, producer_id: ProducerId) -> bool {
+        self.state.lock().producers().contains(producer_id.get())
+    }
+
     /// Sets a guard, before the coordinator is asked whether a batch belongs to a transaction
     /// (rule txn-verification). `None` if there is no need to ask, because a transaction of this
     /// epoch is open.
@@ -75,9 +80,10 @@ impl Log {
         } else {
             base_sequence
         };
-        let guards = state.guards_mut();
+        let number = (state.guards_mut()).set(producer_id, epoch.get(), sequence, now_ms);
+        state.count_producers();
         Ok(Some(VerificationGuard {
-            number: guards.set(producer_id, epoch.get(), sequence, now_ms),
+            number,
             coordinator_epoch: state.producers().coordinator_epoch(producer_id),
         }))
     }

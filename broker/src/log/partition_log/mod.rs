@@ -108,6 +108,7 @@ impl Log {
         let holes = parts.state.segments().iter().flat_map(Segment::holes);
         LogCounters::add(&context.counters.holes_found, holes.count() as u64);
         let name = format!("{topic}-{}", id.partition);
+        let state = (parts.state.named(&name)).limited_by(context.producer_limit());
         let log = Arc::new_cyclic(|weak_self| Self {
             id,
             topic: topic.into(),
@@ -117,7 +118,7 @@ impl Log {
             folder,
             context,
             config: ArcSwap::new(config),
-            state: Mutex::new(parts.state.named(&name)),
+            state: Mutex::new(state),
             metadata_file: parts.metadata_file,
             listener: RwLock::new(None),
             segment_listener: Arc::clone(&parts.segment_listener),

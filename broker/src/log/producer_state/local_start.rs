@@ -1,7 +1,5 @@
 //! The producer state at a local start, where it takes the place of the batches below.
 
-use std::cmp::Reverse;
-
 use chronik_base::ids::Offset;
 
 use super::snapshot_file::MAX_PRODUCER_BYTES;
@@ -42,22 +40,6 @@ impl ProducerStateManager {
         (self.encode(Some(now_ms)), left_out)
     }
 
-    /// Keeps `count` producers: those with open transactions, then those that wrote last. Returns the
-    /// number of the others.
-    fn keep_newest(&mut self, count: usize) -> usize {
-        let rank = |(id, producer): (&i64, &ProducerStateEntry)| {
-            let last_offset = producer.batches.last().map(|batch| batch.last_offset);
-            Reverse((producer.transaction_start.is_some(), last_offset, *id))
-        };
-        let mut ranked: Vec<_> = self.entries.iter().map(rank).collect();
-        ranked.sort_unstable();
-        for Reverse((.., id)) in ranked.iter().skip(count) {
-            self.entries.remove(id);
-        }
-        self.index_open_transactions();
-        ranked.len().saturating_sub(count)
-    }
-
     /// Decodes what a leader has sent as the state at `offset`. `None` if it is damaged, or cannot
     /// come from the batches below that offset. `now_ms` is of the monotonic clock.
     pub fn decode_from_leader(bytes: &[u8], offset: Offset, now_ms: i64) -> Option<Self> {
@@ -79,7 +61,7 @@ impl ProducerStateManager {
         .then_some(state)
     }
 
-    fn index_open_transactions(&mut self) {
+    pub(super) fn index_open_transactions(&mut self) {
         let producers = self.entries.iter();
         self.open = producers
             .filter_map(|(id, producer)| Some((producer.transaction_start?, *id)))

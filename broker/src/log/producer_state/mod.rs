@@ -3,6 +3,7 @@
 //! back.
 
 mod check;
+mod eviction;
 mod failovers;
 mod local_start;
 mod lost_batches;
@@ -280,9 +281,7 @@ impl ProducerStateManager {
             let since = *producer.idle_since.get_or_insert(now_ms);
             producer.transaction_start.is_some() || idle_ms(now_ms, since) < expiration_ms
         });
-        if self.entries.is_empty() {
-            self.entries.shrink_to_fit();
-        }
+        self.release_memory();
     }
 
     /// Whether this batch has the newest sequence of its producer below `committed_end`. Compaction

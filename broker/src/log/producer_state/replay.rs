@@ -68,6 +68,7 @@ pub(in crate::log) fn replay_batches(
     if from >= end {
         return Ok(());
     }
+    let mut max_producers = usize::try_from(context.producer_limit().max()).unwrap_or(usize::MAX);
     for segment in segments
         .iter()
         .filter(|it| it.size() > 0 && it.end() > from && it.base() < end)
@@ -94,6 +95,11 @@ pub(in crate::log) fn replay_batches(
                     && let Some(aborted) = producers.replay(&batch)
                 {
                     on_abort(aborted);
+                }
+                // A long log may have far more producers than the node ever held at once.
+                if producers.len() / 2 > max_producers {
+                    producers.evict_beyond(max_producers);
+                    max_producers = max_producers.max(producers.len());
                 }
                 // The next batch may still be on its way to the file.
                 if batch.header.end() == end {

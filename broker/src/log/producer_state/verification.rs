@@ -41,6 +41,10 @@ pub(crate) struct VerificationGuards {
 }
 
 impl VerificationGuards {
+    pub(crate) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
     /// Sets a guard, unless one is set. Returns its number.
     pub(crate) fn set(
         &mut self,

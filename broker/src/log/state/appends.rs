@@ -148,8 +148,10 @@ impl LogState {
             appended_ms_before,
             producer_undos,
         });
+        let file = Arc::clone(active.file().wal_file());
+        self.count_producers();
         WalWrite {
-            file: Arc::clone(active.file().wal_file()),
+            file,
             position,
             token,
         }
@@ -229,6 +231,7 @@ impl LogState {
             .rev()
             .flat_map(|pending| pending.producer_undos.into_iter().rev());
         self.producers.undo(newest_first, new_end);
+        self.count_producers();
         self.producers_version += 1;
         self.set_takeover_written(false);
         if !self.is_closed() {

@@ -21,6 +21,7 @@ use std::sync::Arc;
 use appends::PendingAppend;
 pub(crate) use appends::{AppendSize, PlacedBatch, WalWrite};
 use chronik_base::ids::{LeaderEpoch, Offset};
+use chronik_base::limit::{Charge, Limit};
 pub(crate) use maintenance::MaintenanceState;
 pub use purge::PurgeState;
 pub(crate) use takeover::LogTakeover;
@@ -60,6 +61,8 @@ pub(crate) struct LogState {
     takeover: Option<Box<LogTakeover>>,
     is_mirror: bool,
     producers: ProducerStateManager,
+    /// The share of `producers` and `guards` in the node's limit.
+    producer_charge: Charge,
     /// Changes with `producers`, so that an unchanged state is not stored again.
     producers_version: u64,
     /// From this offset on, `producers` and the aborted transactions may lack batches of holes.
@@ -123,6 +126,7 @@ impl LogState {
             takeover: None,
             is_mirror: false,
             producers: recovered.producers,
+            producer_charge: Charge::default(),
             producers_version: recovered.producers_version,
             unreplayed_from: recovered.unreplayed_from,
             base_producers: Vec::new(),
@@ -316,9 +320,41 @@ impl LogState {
     }
 
     /// Removes the state of producers that have been idle for long. `now_ms` is of the monotonic
-    /// clock.
-    pub(crate) fn expire_producers(&mut self, now_ms: u64, expiration_ms: u64) {
+    /// clock. Returns their number.
+    pub(crate) fn expire_producers(&mut self, now_ms: u64, expiration_ms: u64) -> u64 {
+        let before = self.producers.len();
         self.producers.expire(now_ms, expiration_ms);
         self.guards.expire(now_ms);
+        self.count_producers();
+        (before - self.producers.len()) as u64
+    }
+
+    /// Removes all but the `count` producers that wrote last, and those with an open transaction.
+    /// Returns the number of the removed ones.
+    pub(crate) fn evict_producers_beyond(&mut self, count: usize) -> u64 {
+        let before = self.producers.len();
+        self.producers.evict_beyond(count);
+        self.count_producers();
+        (before - self.producers.len()) as u64
+    }
+
+    /// Whether this node leads the log, and does not copy it from the source of a mirror.
+    pub(crate) fn is_written_by_clients(&self) -> bool {
+        self.observer.is_some() && !self.is_mirror
+    }
+
+    /// Counts the producers towards this limit from now on.
+    pub(crate) fn limited_by(mut self, limit: &Arc<Limit>) -> Self {
+        self.producer_charge = Charge::new(limit);
+        self.count_producers();
+        self
+    }
+
+    /// To be called when producers or guards were added or removed.
+    pub(crate) fn count_producers(&mut self) {
+        /// So many guards take the memory of one producer.
+        const GUARDS_PER_PRODUCER: usize = 4;
+        let count = self.producers.len() + self.guards.len() / GUARDS_PER_PRODUCER;
+        self.producer_charge.set(count as u64);
     }
 }

@@ -136,6 +136,7 @@ impl LogState {
         let to = to.min(end).max(self.local_start);
         self.segments = segments;
         self.producers = producers;
+        self.count_producers();
         self.producers_version += 1;
         self.pending.clear();
         self.log_end = to;
@@ -166,6 +167,7 @@ impl LogState {
         self.forget_base_producers();
         self.pending.clear();
         self.producers = producers;
+        self.count_producers();
         self.producers_version += 1;
         self.unreplayed_from = None;
         self.epochs = epochs;

@@ -432,3 +432,27 @@ fn a_crash_before_or_after_any_operation_of_a_deletion_leaves_the_log_whole_or_g
         }
     }
 }
+
+#[test]
+fn a_segment_is_closed_when_it_was_not_used_for_two_minutes() {
+    let node = Node::start(SimDisk::new());
+    let log = node.log(LogConfig::default());
+    fill(&node, &log);
+    node.wal.sync_all().expect("synced");
+    let is_opened_again_after = |idle_seconds| {
+        for _ in 0..idle_seconds {
+            node.clock.advance(1000);
+            node.maintain();
+        }
+        let is_opened = Arc::new(AtomicBool::new(false));
+        let flag = Arc::clone(&is_opened);
+        node.disk
+            .before_next_open(".log", move || flag.store(true, Ordering::Relaxed));
+        assert_eq!(values(&log).len(), 60);
+        is_opened.load(Ordering::Relaxed)
+    };
+    for _ in 0..4 {
+        assert!(!is_opened_again_after(59));
+    }
+    assert!(is_opened_again_after(120));
+}

@@ -19,6 +19,7 @@ mod mirror;
 mod mirror_model;
 mod model;
 mod older_versions;
+mod producer_limit;
 mod producer_model;
 mod producers;
 mod purge;
@@ -131,6 +132,8 @@ pub(super) fn manager_options() -> LogManagerOptions {
         is_internal_topic: crate::metadata::topic_names::is_internal,
         cleaner_io_bytes_per_second: None,
         producer_id_expiration_ms: 86_400_000,
+        max_producer_states: u64::MAX,
+        producer_eviction_idle_ms: u64::MAX,
     }
 }
 
@@ -157,6 +160,15 @@ impl Node {
         options: WalOptions,
         now_ms: i64,
     ) -> Result<Self, String> {
+        Self::start_with_all(disk, clean, (options, manager_options()), now_ms)
+    }
+
+    pub(super) fn start_with_all(
+        disk: SimDisk,
+        clean: bool,
+        (options, manager_options): (WalOptions, LogManagerOptions),
+        now_ms: i64,
+    ) -> Result<Self, String> {
         let clock = Arc::new(TestClock {
             wall_ms: AtomicI64::new(now_ms),
             origin_ms: now_ms - START_MS,
@@ -180,7 +192,7 @@ impl Node {
             data,
             Arc::clone(&wal),
             Arc::clone(&clock) as _,
-            manager_options(),
+            manager_options,
             clean,
             Arc::default(),
         )

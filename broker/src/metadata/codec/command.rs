@@ -105,6 +105,10 @@ fn command_from(message: proto::Command) -> Result<Command, DecodeError> {
             node: message.node.try_into()?,
             is_manual: message.is_manual,
         },
+        Kind::SetReplicaLimit(message) => Command::SetReplicaLimit {
+            node: message.node.try_into()?,
+            max: message.max,
+        },
         Kind::ReserveSchemaIds(message) => Command::ReserveSchemaIds(message.highest),
         Kind::AllocateProducerIds(message) => Command::AllocateProducerIds {
             node: message.node.try_into()?,
@@ -350,6 +354,10 @@ fn kind_of(command: &Command) -> proto::command::Kind {
                 is_manual,
             })
         }
+        &Command::SetReplicaLimit { node, max } => Kind::SetReplicaLimit(proto::ReplicaLimit {
+            node: node.get(),
+            max,
+        }),
         &Command::ReserveSchemaIds(highest) => {
             Kind::ReserveSchemaIds(proto::ReserveSchemaIds { highest })
         }

@@ -166,6 +166,10 @@ fn of_the_cluster() -> Vec<Command> {
             node: NodeId::new(3),
             is_manual: true,
         },
+        Command::SetReplicaLimit {
+            node: NodeId::new(3),
+            max: 5000,
+        },
     ]
 }
 

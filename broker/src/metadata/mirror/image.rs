@@ -7,6 +7,7 @@ use imbl::OrdMap;
 
 use super::{Mirror, MirrorPhase, MirrorState, MirrorTopic, PromotionState, is_local_setting};
 use crate::metadata::capability::Capability;
+use crate::metadata::deletion_protection::DELETION_PROTECTION;
 use crate::metadata::image::Image;
 
 /// All that concerns mirrors, but for the marks of partitions.
@@ -130,6 +131,8 @@ impl Image {
         let is_retention = matches!(name, "retention.ms" | "retention.bytes");
         !self.is_mirror_topic(id)
             || is_local_setting(name)
+            // Otherwise a protected copy whose source is gone could never be deleted.
+            || name == DELETION_PROTECTION && self.supports(Capability::TopicRules)
             || is_retention && !self.follows_source(id) && self.supports(Capability::MirrorLosses)
     }
 

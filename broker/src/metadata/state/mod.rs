@@ -94,6 +94,7 @@ impl State {
         if !self.image.allows(&command) {
             return Err(Refused::ClusterVersionTooOld);
         }
+        self.image.check_room_for_entries(&command)?;
         match command {
             Command::RegisterNode {
                 node,
@@ -139,6 +140,7 @@ impl State {
             Command::CreateTopic(topic) => self.create_topic(topic),
             Command::DeleteTopic(id) => {
                 self.check_mirror_allows_deletion(id)?;
+                self.image.check_not_protected(id)?;
                 self.delete_topic(id)
             }
             Command::CreatePartitions {
@@ -178,6 +180,7 @@ impl State {
                 epoch,
                 skipped,
             } => self.allocate_producer_ids(node, epoch, skipped),
+            Command::SetReplicaLimit { node, max } => self.set_replica_limit(node, max),
             Command::ReserveSchemaIds(highest) => Ok(self.reserve_schema_ids(highest)),
             Command::AcquireOperatorLease { holder } => Ok(self.acquire_operator_lease(holder)),
             Command::SetClusterVersion(version) => self.set_cluster_version(version),

@@ -120,6 +120,12 @@ impl State {
         Ok(Outcome::Done)
     }
 
+    pub(super) fn set_replica_limit(&mut self, id: NodeId, max: u32) -> Result<Outcome, Refused> {
+        self.image.node(id).ok_or(Refused::UnknownNode)?;
+        self.image.replica_limits.insert(id, max);
+        Ok(Outcome::Done)
+    }
+
     pub(super) fn fence_node(
         &mut self,
         id: NodeId,
@@ -195,6 +201,7 @@ impl State {
         self.image.awaiting_addresses.remove(&id);
         self.image.drains.remove(&id);
         self.image.degraded.remove(&id);
+        self.image.replica_limits.remove(&id);
         self.image.stop = self.image.stop.filter(|grant| grant.node != id);
         self.update_partitions(
             |partition| partition.replicas.contains(&id),

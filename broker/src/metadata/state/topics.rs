@@ -10,6 +10,7 @@ use crate::metadata::command::{ConfigChange, NewTopic};
 use crate::metadata::election;
 use crate::metadata::image::{MAX_DELETED_TOPICS, MIN_INSYNC_REPLICAS};
 use crate::metadata::outcome::{Outcome, Refused};
+use crate::metadata::topic_names;
 use crate::metadata::topology::{ConfigResource, PartitionRegistration, Topic};
 
 impl State {
@@ -22,6 +23,10 @@ impl State {
             return Err(Refused::TopicExists);
         }
         let partitions = self.initial_registrations(&new.assignment)?;
+        // A full cluster still needs its coordinators.
+        if !topic_names::is_internal(&new.name) {
+            self.image.check_room(&new.assignment)?;
+        }
         let name: Arc<str> = new.name.into();
         self.insert_topic(Topic {
             id: new.id,
@@ -77,6 +82,7 @@ impl State {
             return Err(Refused::PartitionCountChanged);
         }
         let mut added = self.initial_registrations(assignment)?;
+        self.image.check_room(assignment)?;
         // Mirroring rule 20: a fence covers the whole topic.
         if let Some(fence) = topic.partitions.first().and_then(|it| it.write_fence()) {
             for partition in &mut added {

@@ -13,6 +13,7 @@ mod quorum_recovery;
 mod recorded_log;
 mod remote;
 mod remote_properties;
+mod replica_limit;
 mod restore;
 mod security;
 mod versions;

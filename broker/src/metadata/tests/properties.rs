@@ -236,7 +236,7 @@ fn run(choices: &[Choice]) -> (Vec<Command>, State) {
 pub(super) fn assert_invariants(image: &Image) {
     for (feature, level) in &image.feature_levels {
         assert!(image.cluster_version() >= ClusterVersion::COORDINATORS);
-        assert!((0..=feature.max_level()).contains(level));
+        assert!((0..=image.max_feature_level(*feature)).contains(level));
     }
     for topic in image.topics() {
         assert_eq!(image.topic_by_id(topic.id), Some(topic));

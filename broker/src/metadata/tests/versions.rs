@@ -66,6 +66,32 @@ fn features_begin_with_cluster_version_2() {
 }
 
 #[test]
+fn share_version_2_begins_with_cluster_version_6_unless_a_lower_level_was_chosen() {
+    let upgrade = || {
+        Command::UpdateFeatures(vec![FeatureUpdate {
+            feature: Feature::Share,
+            level: 2,
+            downgrade: false,
+        }])
+    };
+    for chosen in [None, Some(0), Some(1)] {
+        let mut cluster = Cluster(State::new(Image::with_members("cluster", [])));
+        cluster.done(Command::SetClusterVersion(ClusterVersion::INTEGRITY));
+        assert_eq!(cluster.image().feature_level(Feature::Share), 1);
+        let refused = cluster.apply(upgrade()).refused();
+        assert_eq!(refused, Some(Refused::UnsupportedFeatureLevel));
+        if let Some(level) = chosen {
+            cluster.done(downgrade(Feature::Share, level));
+        }
+        cluster.done(Command::SetClusterVersion(ClusterVersion::SELF_HEALING));
+        let level = cluster.image().feature_level(Feature::Share);
+        assert_eq!(level, chosen.unwrap_or(2));
+        cluster.done(upgrade());
+        assert_eq!(cluster.image().feature_level(Feature::Share), 2);
+    }
+}
+
+#[test]
 fn feature_levels_change_together_and_only_in_the_stated_direction() {
     for (level, is_downgrade, refused) in [
         (0, true, None),
@@ -79,6 +105,7 @@ fn feature_levels_change_together_and_only_in_the_stated_direction() {
     ] {
         let mut cluster = Cluster::of(1);
         cluster.done(downgrade(Feature::Transaction, 1));
+        cluster.done(downgrade(Feature::Share, 1));
         let updates = [
             (Feature::Share, 0, true),
             (Feature::Transaction, level, is_downgrade),

@@ -18,15 +18,15 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::metadata::{Image, Member};
-use crate::raft::discovery::{DiscoveryClient, ProbeAnswer};
+use crate::raft::discovery::{DiscoveryClient, ProbeAnswer, probe_interval};
 use crate::raft::driver::{FatalHandler, LeaderAndTerm};
 use crate::raft::error::RaftError;
 use crate::raft::member_list::MemberList;
 use crate::raft::peers::{LocalNode, MemberId, PeerRefusal, check_member};
 use crate::raft::transport::Transport;
 
-/// How often a node without a leader asks for newer lists. An election takes less time.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a node checks whether it has a leader. An election takes less time.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(in crate::raft) struct KnownMembers {
     local: LocalNode,
@@ -154,8 +154,9 @@ pub(super) async fn refresh_without_leader(
     fatal: FatalHandler,
     stop: CancellationToken,
 ) {
+    let mut without_leader = Duration::ZERO;
     while stop
-        .run_until_cancelled(tokio::time::sleep(REFRESH_INTERVAL))
+        .run_until_cancelled(tokio::time::sleep(CHECK_INTERVAL))
         .await
         .is_some()
     {
@@ -163,10 +164,16 @@ pub(super) async fn refresh_without_leader(
             return;
         };
         if leader.borrow().leader.is_some() {
+            without_leader = Duration::ZERO;
             continue;
         }
         let local = members.local.clone();
         let image = members.images.borrow().clone();
+        without_leader += CHECK_INTERVAL;
+        if without_leader < probe_interval(&image, local.node) {
+            continue;
+        }
+        without_leader = Duration::ZERO;
         // The node may be dropped while the requests are under way.
         drop(members);
         let client = DiscoveryClient {

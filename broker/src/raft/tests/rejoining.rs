@@ -1,12 +1,14 @@
 //! How members that moved, or were removed, find their cluster again.
 
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use chronik_base::io::disk::sim::SimDisk;
 use chronik_base::io::rng::Rng;
 
-use super::testing::{Process, TestCluster};
-use super::{id, leader_of, three_voters};
+use super::testing::{MemoryNetwork, Process, TestCluster};
+use super::{id, leader_of, start_all, three_voters};
 use crate::metadata::{Membership as _, MetadataPlane as _, VotingRole};
 use crate::raft::bootstrap::rejoin;
 use crate::raft::{BootstrapError, BootstrapPeers, LocalNode};
@@ -212,4 +214,43 @@ async fn a_node_that_moved_tells_the_cluster_its_new_address() {
         .await
         .expect("in time")
         .expect("the node runs");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_probes_of_a_node_without_a_leader_do_not_grow_with_the_cluster() {
+    const LEARNERS: usize = 17;
+    const SECONDS: usize = 12;
+    let network = Arc::new(MemoryNetwork::default());
+    let cluster = TestCluster {
+        network: network.clone(),
+        ..TestCluster::with_voters(3)
+    };
+    let node = |node: usize| TestCluster::node(node as i32, 100 + node as u128);
+    let voters = start_all(&cluster, &[node(0), node(1), node(2)]).await;
+    let (cluster, rng) = (&cluster, &Rng::seeded(1));
+    let rejoin = |process: &Process| {
+        let node = Arc::clone(&process.node);
+        async move { rejoin(&node, &cluster.peers, &cluster.network, rng).await }
+    };
+    let learners = (3..3 + LEARNERS).map(|id| async move {
+        let learner = cluster.start(node(id), SimDisk::new()).await;
+        let learner = learner.expect("admitted");
+        rejoin(&learner).await.expect("it hears the leader");
+        learner.node.barrier().await.expect("a leader answers");
+        learner
+    });
+    let learners = futures::future::join_all(learners).await;
+    for voter in voters {
+        voter.kill().await;
+    }
+    tokio::time::sleep(Duration::from_secs(3)).await;
+
+    // Each waits for a leader in both ways, as a node does that starts.
+    let before = network.connections.load(Ordering::Relaxed);
+    let waiting = futures::future::join_all(learners.iter().map(rejoin));
+    let waited = tokio::time::timeout(Duration::from_secs(SECONDS as u64), waiting).await;
+    assert!(waited.is_err());
+    let probes = network.connections.load(Ordering::Relaxed) - before;
+    let per_node = probes / LEARNERS;
+    assert!((LEARNERS..=8 * SECONDS).contains(&per_node), "{per_node}");
 }

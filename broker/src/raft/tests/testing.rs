@@ -5,6 +5,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use chronik_base::ids::NodeId;
@@ -36,6 +37,8 @@ const BUFFER_BYTES: usize = 1 << 20;
 #[derive(Default)]
 pub(in crate::raft) struct MemoryNetwork {
     listeners: Mutex<BTreeMap<String, mpsc::UnboundedSender<Connection>>>,
+    /// How many connections were made.
+    pub(super) connections: AtomicUsize,
 }
 
 struct MemoryListener(mpsc::UnboundedReceiver<Connection>);
@@ -73,6 +76,8 @@ impl Network for MemoryNetwork {
         };
         let accepted = chosen.is_some_and(|listener| listener.send(end(far)).is_ok());
         drop(listeners);
+        self.connections
+            .fetch_add(accepted.into(), Ordering::Relaxed);
         let refused = || io::Error::from(io::ErrorKind::ConnectionRefused);
         Box::pin(std::future::ready(
             accepted.then(|| end(near)).ok_or_else(refused),

@@ -19,7 +19,7 @@ use chronik_base::io::grpc;
 use chronik_base::io::net::Network;
 use chronik_base::io::rng::Rng;
 use raft::eraftpb::{Message, MessageType};
-use tokio::sync::{broadcast, mpsc};
+use tokio::sync::{Notify, broadcast, mpsc};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -85,12 +85,16 @@ pub(super) struct PeerConnection {
 }
 
 impl PeerConnection {
-    pub(super) async fn run(self) {
+    pub(super) async fn run(self, needed: Arc<Notify>) {
         let stop = self.stop.clone();
+        let connected = async {
+            needed.notified().await;
+            self.stay_connected().await;
+        };
         tokio::select! {
             biased;
             () = stop.cancelled() => {}
-            () = self.stay_connected() => {}
+            () = connected => {}
         }
     }
 

@@ -1,5 +1,9 @@
 //! Sends Raft's messages to the other members, over one connection to each of them.
 //!
+//! Voters are connected in advance, so that an election waits for no connection. Two learners have nothing to
+//! tell each other, and the pings of their connections would grow with the square of the nodes. They connect
+//! only for a message, which happens if one has become a voter and the other does not know that yet.
+//!
 //! Each peer has a bounded queue. If it is full, or the peer cannot be reached, messages are
 //! dropped and raft-rs is informed; Raft resends what matters. The `connection` module has the task
 //! that keeps a peer connected.
@@ -15,7 +19,7 @@ use chronik_base::io::rng::Rng;
 use connection::{ConnectionContext, PeerConnection};
 use parking_lot::Mutex;
 use raft::eraftpb::{Message, MessageType};
-use tokio::sync::{broadcast, mpsc};
+use tokio::sync::{Notify, broadcast, mpsc};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
@@ -23,7 +27,7 @@ use super::driver_input::DriverInputSender;
 use super::member_list::MemberList;
 use super::peers::{LocalNode, MemberId};
 use super::raft_id::RaftId;
-use crate::metadata::{Image, Member};
+use crate::metadata::{Image, Member, TargetRole};
 
 mod connection;
 #[cfg(test)]
@@ -50,6 +54,8 @@ struct PeerHandle {
     queue: mpsc::Sender<Message>,
     /// Present while the peer is connected.
     channel: Arc<ArcSwapOption<Channel>>,
+    /// The first notification begins the connection, which is kept from then on.
+    needed: Arc<Notify>,
     stop: CancellationToken,
 }
 
@@ -96,7 +102,7 @@ impl Transport {
         }
     }
 
-    /// Connects to all members in the list except this node, and to no other node. Spawns tasks in
+    /// Makes all members in the list the peers, except this node, and no other node. Spawns tasks in
     /// the caller's runtime.
     pub(super) fn set_members(&self, list: &MemberList) {
         let mut peers = self.peers.lock();
@@ -112,9 +118,14 @@ impl Transport {
             }
             stays
         });
-        for member in list.members.values() {
-            if member.node != self.context.local.node && !peers.contains_key(&member.node) {
-                peers.insert(member.node, self.connect(member));
+        let local = self.context.local.node;
+        let is_learner = |member: &Member| member.target == TargetRole::Learner;
+        let is_local_learner = list.members.get(&local).is_some_and(is_learner);
+        for member in list.members.values().filter(|it| it.node != local) {
+            let peer = peers.entry(member.node);
+            let peer = peer.or_insert_with(|| self.add_peer(member));
+            if !(is_local_learner && is_learner(member)) {
+                peer.needed.notify_one();
             }
         }
     }
@@ -134,11 +145,10 @@ impl Transport {
             return;
         };
         let is_snapshot = message.get_msg_type() == MessageType::MsgSnapshot;
-        let is_queued = self
-            .peers
-            .lock()
-            .get(&node)
-            .is_some_and(|peer| peer.queue.try_send(message).is_ok());
+        let is_queued = self.peers.lock().get(&node).is_some_and(|peer| {
+            peer.needed.notify_one();
+            peer.queue.try_send(message).is_ok()
+        });
         if !is_queued {
             self.context.report_dropped(node, is_snapshot);
         }
@@ -149,6 +159,7 @@ impl Transport {
     pub(super) fn channel(&self, node: NodeId) -> Option<(Channel, MemberId)> {
         let peers = self.peers.lock();
         let peer = peers.get(&node)?;
+        peer.needed.notify_one();
         Some((Channel::clone(peer.channel.load().as_deref()?), peer.id))
     }
 
@@ -157,11 +168,12 @@ impl Transport {
         self.stop.cancel();
     }
 
-    fn connect(&self, member: &Member) -> PeerHandle {
+    fn add_peer(&self, member: &Member) -> PeerHandle {
         let (queue, messages) = mpsc::channel(MAX_QUEUED_MESSAGES);
         let stop = self.stop.child_token();
         let channel = Arc::new(ArcSwapOption::empty());
         let discovered_address = Arc::new(ArcSwapOption::empty());
+        let needed = Arc::new(Notify::new());
         let id = MemberId::from(member);
         let connection = PeerConnection {
             context: self.context.clone(),
@@ -172,13 +184,14 @@ impl Transport {
             channel: channel.clone(),
             stop: stop.clone(),
         };
-        tokio::spawn(connection.run());
+        tokio::spawn(connection.run(needed.clone()));
         PeerHandle {
             id,
             address: member.address.clone(),
             discovered_address,
             queue,
             channel,
+            needed,
             stop,
         }
     }

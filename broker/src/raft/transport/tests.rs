@@ -233,3 +233,42 @@ async fn a_death_is_reported_again_for_the_case_that_a_last_message_arrives_late
     assert_eq!((lost.try_recv(), lost.len()), (Ok(peer.node), 0));
     transport.stop();
 }
+
+#[tokio::test(start_paused = true)]
+async fn two_learners_connect_only_for_a_message_or_once_one_is_to_vote() {
+    let peer = TestCluster::node(1, 101);
+    let list = |voters: &[i32]| {
+        let mut list = list_of(&peer);
+        list.members
+            .extend(list_of(&TestCluster::node(0, 100)).members);
+        for member in list.members.values_mut() {
+            if !voters.contains(&member.node.get()) {
+                member.target = TargetRole::Learner;
+            }
+        }
+        list
+    };
+    let message = Message {
+        to: RaftId::of(peer.node).0,
+        ..Message::default()
+    };
+    let reasons: [&dyn Fn(&Transport); 4] = [
+        &|transport| transport.set_members(&list(&[0])),
+        &|transport| transport.set_members(&list(&[1])),
+        &|transport| transport.send(message.clone()),
+        &|transport| assert!(transport.channel(peer.node).is_none()),
+    ];
+    for reason in reasons {
+        let network = Arc::new(CountingNetwork::default());
+        let (transport, _received) = transport(network.clone());
+        let has_dialled = async || {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            network.dials.load(Ordering::Relaxed) > 0
+        };
+        transport.set_members(&list(&[]));
+        assert!(!has_dialled().await);
+        reason(&transport);
+        assert!(has_dialled().await);
+        transport.stop();
+    }
+}

@@ -1,4 +1,4 @@
-//! Tests of the WAL while no file descriptor is free.
+//! Tests of the WAL while no file descriptor is free, and of how it frees them.
 
 use chronik_base::io::disk::sim::Operation;
 
@@ -96,5 +96,45 @@ fn where_no_descriptor_can_be_freed_the_journal_and_the_reserve_file_are_created
         };
         assert_eq!(created_after(0..8), expected, "{operation:?} {path}");
         assert_eq!(created_after(8..100), (2, true), "{operation:?} {path}");
+    }
+}
+
+#[test]
+fn a_file_is_closed_once_it_is_idle_and_synced_and_opened_again_on_demand() {
+    for (durability, deferred_bytes) in [
+        (Durability::Fsync, 0),
+        (Durability::Fsync, 64 << 10),
+        (Durability::Os, 0),
+    ] {
+        let disk = SimDisk::new();
+        let options = WalOptions {
+            deferred_bytes,
+            durability,
+            ..options()
+        };
+        let mut f = Fixture::open(&disk, options);
+        for token in 0..2 {
+            f.append(token * 4, b"data", token);
+            f.stepper.run().expect("committed");
+        }
+        let is_open_after_a_pass = |f: &Fixture| {
+            f.wal.close_idle_files();
+            f.file.handle_if_open().is_some()
+        };
+        assert!(f.file.has_unsynced_writes());
+        assert!((0..3).all(|_| is_open_after_a_pass(&f)), "{durability:?}");
+        f.stepper.sync_all().expect("synced");
+        for _ in 0..3 {
+            f.file.handle().expect("open");
+            assert!(is_open_after_a_pass(&f), "it is in use");
+        }
+        assert!(!is_open_after_a_pass(&f), "{durability:?}");
+        f.append(8, b"more", 2);
+        f.stepper.sync_all().expect("synced");
+        assert_eq!(
+            contents(&disk, f.file.path()).as_deref(),
+            Some(b"datadatamore".as_slice())
+        );
+        assert!(is_open_after_a_pass(&f) && !is_open_after_a_pass(&f));
     }
 }

@@ -70,11 +70,12 @@ fn each_listener_has_its_settings() {
     let oauth = json!({ "tls": false, "authentication": {
         "type": "OAuthBearer", "jwksUrl": "https://id.example/keys", "issuer": "$(id)", "audience": "kafka",
         "jwksCa": { "secretName": "id" }, "userNameClaim": "azp", "maxSessionSeconds": 3600,
+        "audienceClaim": "client_id", "groupsClaim": "cognito:groups", "requiredClaims": ["hd=a", "hd=b"],
     } });
     let desired = desired(json!({
         "pools": [main_pool()],
         "listeners": [external("NodePort", &oauth), scram(), mutual],
-        "authorization": { "superUsers": ["admin", "User:CN=root"] },
+        "authorization": { "superUsers": ["admin", "User:CN=root", "Group:ops"] },
     }));
     let host = "$(POD_NAME).events-nodes.prod.svc";
     assert_eq!(
@@ -96,11 +97,14 @@ fn each_listener_has_its_settings() {
             "LISTENER_NAME_OUTSIDE_OAUTHBEARER_SASL_OAUTHBEARER_EXPECTED_ISSUER=$$(id)",
             "LISTENER_NAME_OUTSIDE_OAUTHBEARER_SASL_OAUTHBEARER_EXPECTED_AUDIENCE=kafka",
             "LISTENER_NAME_OUTSIDE_OAUTHBEARER_SASL_OAUTHBEARER_SUB_CLAIM_NAME=azp",
+            "LISTENER_NAME_OUTSIDE_OAUTHBEARER_CHRONIK_SASL_OAUTHBEARER_AUDIENCE_CLAIM_NAME=client_id",
+            "LISTENER_NAME_OUTSIDE_OAUTHBEARER_CHRONIK_SASL_OAUTHBEARER_GROUPS_CLAIM_NAME=cognito:groups",
+            "LISTENER_NAME_OUTSIDE_OAUTHBEARER_CHRONIK_SASL_OAUTHBEARER_REQUIRED_CLAIMS=hd=a,hd=b",
             "LISTENER_NAME_OUTSIDE_CONNECTIONS_MAX_REAUTH_MS=3600000",
             "LISTENER_NAME_OUTSIDE_OAUTHBEARER_SASL_JAAS_CONFIG=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule \
              required ssl.truststore.type=\"PEM\" ssl.truststore.location=\"/etc/chronik/jwks/outside/ca.crt\";",
             "AUTHORIZER_CLASS_NAME=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-            "SUPER_USERS=User:admin;User:CN=root",
+            "SUPER_USERS=User:admin;User:CN=root;Group:ops",
         ]
     );
     assert_eq!(config::config_file(&desired), config::config_file(&small()));

@@ -104,6 +104,24 @@ fn settings_that_have_become_dynamic_in_any_release_restart_nothing() {
     }
 }
 
+/// Release 0.3 took them for static settings.
+#[test]
+fn the_settings_of_dead_letter_queues_restart_nothing() {
+    use crate::build::pod::{CONFIG_HASH, config_hash, template};
+
+    let settings = json!({ "errors.deadletterqueue.topic.name.prefix": "dead." });
+    for has_mirrors in [false, true] {
+        let mut desired = desired(json!({ "pools": [main_pool()], "config": settings }));
+        let mut former = template(&desired, &desired.pools[0]);
+        former["metadata"]["annotations"][CONFIG_HASH] =
+            json!(config_hash(config::file_with(&desired.spec.config)));
+        let former_hash = template_hash(&former);
+        assert_ne!(hash_of(&desired), former_hash);
+        desired.existing = with_pod_of(&desired, &former_hash).with_mirrors(has_mirrors);
+        assert_eq!(hash_of(&desired), former_hash);
+    }
+}
+
 /// The hashes are those of commit f23af196, which has mirrors.
 #[test]
 fn pods_without_the_spread_over_zones_get_it_with_their_next_change() {

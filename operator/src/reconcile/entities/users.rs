@@ -102,9 +102,9 @@ impl Entity for ChronikUser {
         let acls = brokers.write("the ACLs", acls).await?.acls;
         let principals = acls
             .iter()
-            .filter_map(|it| it.principal.strip_prefix("User:"));
+            .filter_map(|it| user::name_of_principal(&it.principal));
         let users = users.into_iter().map(|it| it.name);
-        Ok(users.chain(principals.map(str::to_owned)).collect())
+        Ok(users.chain(principals).collect())
     }
 }
 
@@ -274,6 +274,9 @@ async fn set_permissions(
     if !(acls.created.is_empty() && acls.deleted.is_empty()) {
         log(brokers, user, "changed the ACLs of a user");
         drift.changed.push("the ACLs");
+    }
+    if user::is_group(user) {
+        return Ok(acls.authorizer_enabled);
     }
     let request = permissions::quotas_request(user, quotas, brokers.epoch());
     let response = brokers.write("the quotas", client.set_user_quotas(request));

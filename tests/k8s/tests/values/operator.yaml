@@ -7,7 +7,7 @@ allowRoutes: false
 replicas: 2
 log: debug
 applyCrds: false
-monitoring: {enabled: true, labels: {release: prometheus}}
+monitoring: {enabled: true, labels: {release: prometheus}, sumByTopic: true}
 resources: {requests: {cpu: 100m, memory: 64Mi}}
 podAnnotations: {example.org/team: platform}
 nodeSelector: {kubernetes.io/os: linux}

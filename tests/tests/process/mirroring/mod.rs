@@ -7,3 +7,4 @@ mod losses;
 mod promotion;
 pub(crate) mod site;
 mod tiered;
+mod topic_rules;

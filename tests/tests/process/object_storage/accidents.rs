@@ -10,6 +10,7 @@ use serde_json::Value;
 use super::QUICK;
 use super::backups::on_store;
 use super::restore::{FEW_OFFSET_PARTITIONS, builder};
+use crate::topic_rules::{assert_refused, set_rules};
 
 /// The names of the kept backups, oldest first, with the sizes of their records.
 fn backups(store: &TestStore) -> Vec<(String, u64)> {
@@ -152,4 +153,19 @@ fn the_status_names_the_backup_if_a_repair_from_it_could_bring_deleted_keys_back
         plan.contains(&format!("backup restore t --as NEW --backup {name}")),
         "{plan}"
     );
+}
+
+#[test]
+fn a_restored_topic_obeys_the_rules_for_topics() {
+    let store = TestStore::directory();
+    let node = builder(&store, &[]).start();
+    node.create_topic("t", 1, 1);
+    node.produce("t", "a\n");
+    wait_until("a backup", || {
+        as_operator(&node, "backup now", "").code == 0
+    });
+    set_rules(&node, &["max.retention.ms=1d"]);
+    let restore = |flags| as_operator(&node, &format!("backup restore t --as copy{flags}"), "");
+    assert_refused(&restore(""), "rules.max.retention.ms");
+    restore(" --config retention.ms=86400000").expect_success();
 }

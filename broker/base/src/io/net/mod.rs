@@ -7,6 +7,7 @@ mod packets;
 pub mod plain;
 pub mod real;
 pub mod tls;
+pub mod unsent;
 
 use std::fmt;
 use std::future::Future;

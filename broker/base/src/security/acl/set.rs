@@ -9,7 +9,7 @@ use super::{
     AccessControlEntry, AclBinding, AclBindingFilter, AclOperation, AclPermissionType,
     PatternFilter, PatternType, ResourcePattern, ResourceType, WILDCARD,
 };
-use crate::security::Principal;
+use crate::security::{Groups, Principal};
 
 /// A set of ACLs. A clone is cheap, because it shares its data with the original.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -119,6 +119,28 @@ impl Acls {
         })
     }
 
+    /// Those of the groups that have an ACL with exactly this pattern. Both are sorted, and each step skips
+    /// ahead in both, so the shorter one bounds the number of steps.
+    pub(in crate::security) fn groups_with<'a>(
+        &'a self,
+        pattern: &'a ResourcePattern,
+        groups: &'a Groups,
+    ) -> impl Iterator<Item = &'a Principal> {
+        let mut groups = groups.as_slice();
+        std::iter::from_fn(move || {
+            loop {
+                let (group, rest) = groups.split_first()?;
+                let start = lower_bound(pattern.clone(), group.clone());
+                let next = self.bindings.range(start..).next();
+                let next = &next.filter(|it| it.pattern == *pattern)?.entry.principal;
+                groups = &rest[rest.partition_point(|it| it < next)..];
+                if next == group {
+                    return Some(group);
+                }
+            }
+        })
+    }
+
     /// The ACLs with exactly this principal, ordered by their patterns.
     pub(in crate::security) fn of_principal(
         &self,
@@ -137,6 +159,10 @@ impl Acls {
 
     pub fn is_empty(&self) -> bool {
         self.bindings.is_empty()
+    }
+
+    pub fn contains(&self, binding: &AclBinding) -> bool {
+        self.bindings.contains(binding)
     }
 
     pub fn insert(&mut self, binding: AclBinding) {

@@ -6,7 +6,8 @@ use super::{
 };
 use crate::security::Principal;
 
-/// Parses `PERMISSION USER HOST OPERATION RESOURCE_TYPE NAME`. The name `a*` is the prefix `a`.
+/// Parses `PERMISSION USER HOST OPERATION RESOURCE_TYPE NAME`. The name `a*` is the prefix `a`, and the
+/// user `@g` is the group `g`.
 pub fn acl(text: &str) -> AclBinding {
     let words: Vec<_> = text.split(' ').collect();
     let [permission, user, host, operation, resource_type, name] = words[..] else {
@@ -23,7 +24,8 @@ pub fn acl(text: &str) -> AclBinding {
             name: name.into(),
         },
         entry: AccessControlEntry {
-            principal: Principal::user(user),
+            principal: (user.strip_prefix('@'))
+                .map_or_else(|| Principal::user(user), Principal::group),
             host: host.into(),
             operation: AclOperation::from_name(operation).expect("an operation"),
             permission_type: AclPermissionType::from_name(permission).expect("a permission type"),

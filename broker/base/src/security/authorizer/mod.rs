@@ -6,15 +6,17 @@
 //! 3. An ACL that allows it, or that allows an operation which implies it.
 //! 4. If the resource has no ACL for any principal: `allow.everyone.if.no.acl.found`.
 //! 5. Everything else is denied.
+//!
+//! In each rule, a group of the client counts like the client itself.
 
 use std::fmt;
 use std::net::IpAddr;
 
-use super::Principal;
 use super::acl::{
     AccessControlEntry, AclBinding, AclOperation, AclPermissionType, Acls, CLUSTER_NAME,
     HostPattern, PatternType, ResourcePattern, ResourceType, WILDCARD,
 };
+use super::{Groups, Principal};
 
 /// The settings of the authorizer.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -89,12 +91,14 @@ pub struct Authorizer<'a> {
     pub config: &'a AuthorizerConfig,
     pub acls: &'a Acls,
     pub principal: &'a Principal,
+    pub groups: &'a Groups,
     pub address: IpAddr,
 }
 
 impl<'a> Authorizer<'a> {
     pub fn decide(self, operation: AclOperation, resource: Resource<'_>) -> Rule<'a> {
-        if self.config.super_users.contains(self.principal) {
+        let is_own = |it: &Principal| it == self.principal || self.groups.contains(it);
+        if self.config.super_users.iter().any(is_own) {
             return Rule::SuperUser;
         }
         let mut patterns = (self.acls)
@@ -115,7 +119,8 @@ impl<'a> Authorizer<'a> {
         if for_all != Rule::DefaultDeny {
             return for_all;
         }
-        let own = self.principals().flat_map(|principal| {
+        let groups = self.groups.as_slice().iter().cloned();
+        let own = self.users().chain(groups).flat_map(|principal| {
             // Topics come first in the order of ACLs.
             let bindings = self.acls.of_principal(principal);
             bindings.take_while(|it| it.pattern.resource_type == ResourceType::Topic)
@@ -144,15 +149,17 @@ impl<'a> Authorizer<'a> {
         patterns: impl Iterator<Item = &'a ResourcePattern>,
     ) -> Option<&'a AclBinding> {
         let own = patterns.flat_map(|pattern| {
-            self.principals()
+            let groups = self.acls.groups_with(pattern, self.groups).cloned();
+            self.users()
+                .chain(groups)
                 .flat_map(move |it| self.acls.with_pattern(pattern.clone(), Some(it)))
         });
         own.filter(|binding| self.applies(&binding.entry, operation))
             .min_by_key(|binding| Rule::Acl(binding).allows())
     }
 
-    /// The principals whose ACLs apply to the client.
-    fn principals(self) -> impl Iterator<Item = Principal> {
+    /// The principals whose ACLs apply to the client, besides its groups.
+    fn users(self) -> impl Iterator<Item = Principal> {
         [self.principal.clone(), Principal::user(WILDCARD)].into_iter()
     }
 

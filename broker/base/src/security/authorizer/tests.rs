@@ -21,10 +21,10 @@ fn set_of(bindings: impl IntoIterator<Item = AclBinding>) -> Acls {
     acls
 }
 
-/// Asks about alice.
+/// Asks about alice, who is in the groups b, d and e.
 fn ask<T>(acls: &Acls, allow_everyone: bool, question: impl FnOnce(Authorizer<'_>) -> T) -> T {
     let config = AuthorizerConfig {
-        super_users: vec![Principal::user("admin")],
+        super_users: vec![Principal::user("admin"), Principal::group("admins")],
         allow_everyone_if_no_acl_found: allow_everyone,
     };
     let principal = &Principal::user("alice");
@@ -32,6 +32,7 @@ fn ask<T>(acls: &Acls, allow_everyone: bool, question: impl FnOnce(Authorizer<'_
         config: &config,
         acls,
         principal,
+        groups: &Groups::new(&["e", "b", "d", "b"]).unwrap(),
         address: ADDRESS,
     })
 }
@@ -47,7 +48,8 @@ fn model(
     });
     let has = |permission: &str, operations: &[&str]| {
         of_resource.clone().any(|AclBinding { entry, .. }| {
-            ["alice", "*"].contains(&entry.principal.name())
+            ["User:alice", "User:*", "Group:b", "Group:d", "Group:e"]
+                .contains(&entry.principal.as_str())
                 && OWN_HOSTS.contains(&&*entry.host)
                 && entry.permission_type.name() == permission
                 && operations.contains(&entry.operation.name())
@@ -66,7 +68,7 @@ fn model(
 fn any_acl() -> impl Strategy<Value = AclBinding> {
     let parts = (
         "allow|allow|deny",
-        "alice|alice|alic|alice2|\\*",
+        "alice|alice|alic|alice2|\\*|@[a-f]|@[a-f]|@[a-f]|@alice|@\\*|b",
         select(&["*", "*", "10.0.0.1", "10.0.0.0/24", "10.0.0.2", "::1"][..]),
         prop_oneof![Just(AclOperation::Write), select(AclOperation::VALUES)],
         "topic|topic|group",
@@ -172,6 +174,11 @@ fn the_rule_names_what_has_decided() {
         let principal = &Principal::user("admin");
         let rule = Authorizer { principal, ..alice }.decide(write, Resource::Topic("t"));
         assert_eq!(rule, Rule::SuperUser);
+        for (group, is_super_user) in [("admins", true), ("admin", false)] {
+            let groups = &Groups::new(&[group]).unwrap();
+            let rule = Authorizer { groups, ..alice }.decide(write, Resource::Topic("t"));
+            assert_eq!(rule == Rule::SuperUser, is_super_user);
+        }
     });
 }
 
@@ -196,4 +203,16 @@ fn a_hundred_thousand_acls_are_not_scanned() {
         let filter = AclBindingFilter::exactly(&acl(&format!("allow user{index} * write topic *")));
         assert_eq!(acls.candidates(&filter).count(), 1);
     }
+}
+
+#[test]
+fn many_groups_are_found_among_the_acls_of_many_others() {
+    let bindings = (0..2000).map(|index| acl(&format!("allow @{} * read topic t", index * 3)));
+    let acls = set_of(bindings);
+    let names: Vec<String> = (0..256).map(|index| (index * 7).to_string()).collect();
+    let groups = Groups::new(&names).unwrap();
+    let found = acls.groups_with(&acls.iter().next().unwrap().pattern, &groups);
+    let mut found: Vec<usize> = found.map(|it| it.name().parse().unwrap()).collect();
+    found.sort_unstable();
+    assert_eq!(found, (0..256 * 7).step_by(21).collect::<Vec<_>>());
 }

@@ -9,6 +9,8 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::Deserialize;
@@ -17,9 +19,13 @@ use serde_json::{Map, Value};
 
 use self::keys::Algorithm;
 pub use self::keys::{InvalidKeySet, KeySet};
+use super::{Groups, TooManyGroups};
 
 /// The longest header in base64. It is parsed before the signature is checked.
 const MAX_HEADER_BYTES: usize = 16 << 10;
+
+/// The claims of a token, or of a provider's UserInfo endpoint.
+pub type Claims = Map<String, Value>;
 
 /// What the claims of a token must be.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,8 +34,14 @@ pub struct JwtRules {
     pub issuer: Option<String>,
     /// A token must name one of these. An empty list accepts any audience.
     pub audiences: Vec<String>,
+    /// A claim that may name the audience instead of `aud`.
+    pub audience_claim: Option<String>,
     /// The claim that has the name of the user.
     pub subject_claim: String,
+    /// The claim that has the groups of the user.
+    pub groups_claim: Option<String>,
+    /// A token must have each of these claims, with one of its values.
+    pub required_claims: BTreeMap<String, Vec<String>>,
     /// How far the clocks of the issuer and the broker may differ.
     pub clock_skew_ms: i64,
 }
@@ -39,9 +51,22 @@ impl Default for JwtRules {
         Self {
             issuer: None,
             audiences: Vec::new(),
+            audience_claim: None,
             subject_claim: "sub".to_owned(),
+            groups_claim: None,
+            required_claims: BTreeMap::new(),
             clock_skew_ms: 0,
         }
+    }
+}
+
+impl JwtRules {
+    /// The claims that say who the user is.
+    pub fn user_claims(&self) -> impl Iterator<Item = &str> {
+        let claims = [&self.subject_claim].into_iter().chain(&self.groups_claim);
+        claims
+            .chain(self.required_claims.keys())
+            .map(String::as_str)
     }
 }
 
@@ -69,6 +94,14 @@ pub enum JwtError {
     WrongIssuer(String),
     #[error("the token's audience is {0}, which is not in sasl.oauthbearer.expected.audience")]
     WrongAudience(String),
+    #[error(
+        "the token's claim {name:?} is {value}, which is not in chronik.sasl.oauthbearer.required.claims"
+    )]
+    WrongClaim { name: String, value: String },
+    #[error("the token has too many groups: {0}")]
+    TooManyGroups(TooManyGroups),
+    #[error("the provider has left the groups out of the token, because they are too many")]
+    GroupsLeftOut,
     #[error("the provider has not verified the user name {name}: the token's {flag} is {value}")]
     UnverifiedName {
         name: String,
@@ -92,7 +125,7 @@ struct Header {
 /// A token whose signature is right.
 #[derive(Debug)]
 pub struct Jwt {
-    claims: Map<String, Value>,
+    claims: Claims,
 }
 
 impl Jwt {
@@ -129,22 +162,61 @@ impl Jwt {
             .ok_or_else(|| JwtError::InvalidClaim(rules.subject_claim.clone()))
     }
 
-    /// Checks issuer, audience and times, and that the user name is not marked as unverified. Returns the
-    /// milliseconds until the token expires. For a token that only the clock skew keeps valid, that is
-    /// the rest of the skew.
+    /// The groups of the user. The claim is a list of names, or one name. Providers omit the claim for a user
+    /// without groups.
+    pub fn groups(&self, rules: &JwtRules) -> Result<Groups, JwtError> {
+        let Some(name) = &rules.groups_claim else {
+            return Ok(Groups::default());
+        };
+        let claim = self.claim(name);
+        if claim.is_null() {
+            // OpenID Connect Core 1.0, section 5.6.2, and Entra ID's short form of it.
+            let is_elsewhere = self.claim("_claim_names").get(name).is_some()
+                || (name == "groups" && self.claims.contains_key("hasgroups"));
+            return (!is_elsewhere)
+                .then(Groups::default)
+                .ok_or(JwtError::GroupsLeftOut);
+        }
+        let names: Option<Vec<&str>> = items(claim).iter().map(Value::as_str).collect();
+        let names = names.ok_or_else(|| JwtError::InvalidClaim(name.clone()))?;
+        Groups::new(&names).map_err(JwtError::TooManyGroups)
+    }
+
+    /// Whether a claim about the user is missing.
+    pub fn is_incomplete(&self, rules: &JwtRules) -> bool {
+        rules.user_claims().any(|name| self.claim(name).is_null())
+    }
+
+    /// Adds the missing claims about the user, each with the flag that says whether it is verified.
+    pub fn complete(&mut self, rules: &JwtRules, user_info: &Claims) {
+        for name in rules.user_claims() {
+            if self.claim(name).is_null() {
+                for name in [name.to_owned(), format!("{name}_verified")] {
+                    if let Some(value) = find(user_info, &name) {
+                        self.claims.insert(name, value.clone());
+                    }
+                }
+            }
+        }
+    }
+
+    /// Checks issuer, audience, required claims and times, and that the user name is not marked as
+    /// unverified. Returns the milliseconds until the token expires. For a token that only the clock skew
+    /// keeps valid, that is the rest of the skew.
     pub fn check_claims(&self, rules: &JwtRules, now_ms: i64) -> Result<u64, JwtError> {
         let issuer = self.claim("iss");
         if rules.issuer.is_some() && issuer.as_str() != rules.issuer.as_deref() {
             return Err(JwtError::WrongIssuer(issuer.to_string()));
         }
-        let audience = self.claim("aud");
-        let named = match audience {
-            Value::Array(audiences) => audiences.as_slice(),
-            one => std::slice::from_ref(one),
-        };
-        let is_named = |expected: &String| named.iter().any(|it| it.as_str() == Some(expected));
-        if !rules.audiences.is_empty() && !rules.audiences.iter().any(is_named) {
-            return Err(JwtError::WrongAudience(audience.to_string()));
+        let is_audience = |it: &Value| rules.audiences.iter().any(|own| it.as_str() == Some(own));
+        let mut claims = ["aud"].into_iter().chain(rules.audience_claim.as_deref());
+        if !rules.audiences.is_empty()
+            && !claims.any(|name| items(self.claim(name)).iter().any(is_audience))
+        {
+            return Err(JwtError::WrongAudience(self.claim("aud").to_string()));
+        }
+        for (name, allowed) in &rules.required_claims {
+            self.check_required(name, allowed)?;
         }
         self.check_verified(&rules.subject_claim)?;
         self.time_ms("iat")?;
@@ -165,6 +237,22 @@ impl Jwt {
             })
     }
 
+    fn check_required(&self, name: &str, allowed: &[String]) -> Result<(), JwtError> {
+        let is_allowed = |value: &Value| match value {
+            Value::String(text) => allowed.contains(text),
+            Value::Bool(_) | Value::Number(_) => allowed.contains(&value.to_string()),
+            _ => false,
+        };
+        match self.claim(name) {
+            value if items(value).iter().any(is_allowed) => Ok(()),
+            Value::Null => Err(JwtError::InvalidClaim(name.to_owned())),
+            value => Err(JwtError::WrongClaim {
+                name: name.to_owned(),
+                value: value.to_string(),
+            }),
+        }
+    }
+
     /// Many providers let people enter any e-mail address or phone number, and say in `email_verified`
     /// or `phone_number_verified` whether it is theirs (OpenID Connect Core 1.0, section 5.1). Some send
     /// that flag as a string, and some never send it.
@@ -182,7 +270,7 @@ impl Jwt {
     }
 
     fn claim(&self, name: &str) -> &Value {
-        self.claims.get(name).unwrap_or(&Value::Null)
+        find(&self.claims, name).unwrap_or(&Value::Null)
     }
 
     /// A claim that has seconds since the Unix epoch, possibly with a fraction.
@@ -192,6 +280,21 @@ impl Jwt {
             .map(|seconds| (seconds * 1000.0) as i64)
             .ok_or_else(|| JwtError::InvalidClaim(name.to_owned()))
     }
+}
+
+/// If no claim has the name, its dots lead into objects, as in `realm_access.roles`.
+fn find<'a>(claims: &'a Claims, name: &str) -> Option<&'a Value> {
+    claims.get(name).or_else(|| {
+        let mut inner = name.match_indices('.');
+        inner.find_map(|(at, _)| find(claims.get(&name[..at])?.as_object()?, &name[at + 1..]))
+    })
+}
+
+/// The items of a list, or else the value itself.
+fn items(value: &Value) -> &[Value] {
+    value
+        .as_array()
+        .map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
 fn json<T: DeserializeOwned>(part: &str) -> Option<T> {

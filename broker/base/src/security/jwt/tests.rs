@@ -218,3 +218,138 @@ fn a_name_that_the_provider_has_not_verified_is_refused() {
         r#"the provider has not verified the user name "a@b": the token's email_verified is false"#
     );
 }
+
+/// A token of alice with these further claims.
+fn with_claims(claims: Value) -> Jwt {
+    let issuer = TestIssuer::new("k");
+    Jwt::verify(&issuer.token("alice", 1000, claims), &issuer.key_set()).unwrap()
+}
+
+#[test]
+fn groups_are_a_list_or_a_name_and_none_is_ever_dropped() {
+    let numbers = |count: usize| (0..count).map(|it| it.to_string()).collect::<Vec<_>>();
+    let groups = |claim: &str, claims| {
+        let rules = JwtRules {
+            groups_claim: Some(claim.to_owned()),
+            ..rules()
+        };
+        let groups = with_claims(claims).groups(&rules);
+        groups.map_or_else(|why| why.to_string(), |it| it.names().join("|"))
+    };
+    for (claim, claims, expected) in [
+        ("groups", json!({"groups": ["b", "/a", "b"]}), "/a|b"),
+        ("groups", json!({"groups": "a, b"}), "a, b"),
+        ("groups", json!({"roles": ["a"]}), ""),
+        ("realm.roles", json!({"realm": {"roles": ["a"]}}), "a"),
+        (
+            "of.a.b.roles",
+            json!({"of": {"a.b": {"roles": ["a"]}}}),
+            "a",
+        ),
+        (
+            "https://a.example/g",
+            json!({"https://a.example/g": ["a"]}),
+            "a",
+        ),
+    ] {
+        assert_eq!(groups(claim, claims), expected, "{claim}");
+    }
+    assert_eq!(
+        groups("groups", json!({"groups": numbers(256)}))
+            .split('|')
+            .count(),
+        256
+    );
+    for (claims, cause) in [
+        (json!({"groups": ["a", 1]}), "is missing or invalid"),
+        (json!({"groups": {"a": true}}), "is missing or invalid"),
+        (json!({"groups": numbers(257)}), "257 groups"),
+        (
+            json!({"groups": ["a".repeat(16 << 10), "b"]}),
+            "16385 bytes",
+        ),
+        (
+            json!({"_claim_names": {"groups": "src1"}}),
+            "left the groups out",
+        ),
+        (json!({"hasgroups": true}), "left the groups out"),
+    ] {
+        let error = groups("groups", claims);
+        assert!(error.contains(cause), "{error}");
+    }
+    let ignored = with_claims(json!({"groups": ["a"]})).groups(&rules());
+    assert_eq!(ignored, Ok(Groups::default()));
+}
+
+#[test]
+fn each_required_claim_must_have_one_of_its_values() {
+    let required = [
+        ("hd", vec!["a.example", "b.example"]),
+        ("staff", vec!["true"]),
+    ];
+    let required = required.map(|(name, values)| {
+        (
+            name.to_owned(),
+            values.into_iter().map(str::to_owned).collect(),
+        )
+    });
+    let rules = JwtRules {
+        required_claims: required.into(),
+        ..rules()
+    };
+    for (claims, is_accepted) in [
+        (json!({"hd": "b.example", "staff": true}), true),
+        (
+            json!({"hd": ["c.example", "a.example"], "staff": "true"}),
+            true,
+        ),
+        (json!({"hd": "a.example.org", "staff": true}), false),
+        (json!({"hd": [], "staff": true}), false),
+        (json!({"hd": "a.example", "staff": false}), false),
+        (json!({"staff": true}), false),
+    ] {
+        let checked = with_claims(claims.clone()).check_claims(&rules, 0);
+        assert_eq!(checked.is_ok(), is_accepted, "{claims}");
+    }
+}
+
+#[test]
+fn another_claim_names_the_audience_only_on_request() {
+    let other = JwtRules {
+        audience_claim: Some("client_id".to_owned()),
+        ..rules()
+    };
+    for (claims, expected) in [
+        (json!({"aud": null, "client_id": "kafka"}), [false, true]),
+        (json!({"aud": null, "client_id": "billing"}), [false, false]),
+        (json!({}), [true, true]),
+    ] {
+        let token = with_claims(claims);
+        assert_eq!(
+            [&rules(), &other].map(|it| token.check_claims(it, 0).is_ok()),
+            expected
+        );
+    }
+}
+
+#[test]
+fn user_info_adds_only_the_missing_claims_about_the_user() {
+    let rules = JwtRules {
+        subject_claim: "email".to_owned(),
+        groups_claim: Some("groups".to_owned()),
+        ..rules()
+    };
+    for is_verified in [true, false] {
+        let mut token = with_claims(json!({"groups": ["own"], "email_verified": true}));
+        assert!(token.is_incomplete(&rules));
+        let info = json!({"email": "a@b", "email_verified": is_verified, "groups": ["other"], "exp": 9999});
+        token.complete(&rules, info.as_object().unwrap());
+        assert!(!token.is_incomplete(&rules));
+        assert_eq!(token.subject(&rules), Ok("a@b"));
+        assert_eq!(token.groups(&rules).unwrap().names(), ["own"]);
+        assert_eq!(
+            token.check_claims(&rules, 0).ok(),
+            is_verified.then_some(1_000_000)
+        );
+    }
+}

@@ -173,6 +173,14 @@ impl ClientQuotas {
         self.by_entity.is_empty()
     }
 
+    pub fn entity_count(&self) -> usize {
+        self.by_entity.len()
+    }
+
+    pub fn contains(&self, entity: &QuotaEntity) -> bool {
+        self.by_entity.contains_key(entity)
+    }
+
     /// The quota that is set for exactly this entity.
     pub fn get(&self, entity: &QuotaEntity, key: QuotaKey) -> Option<QuotaValue> {
         self.by_entity.get(entity)?.get(&key).copied()

@@ -42,6 +42,11 @@ pub enum FailureCause {
     NoKeySet,
     #[error(transparent)]
     Token(JwtError),
+    /// Of single sign-on. The hint comes first, because a long text is cut.
+    #[error(
+        "the provider's access token is refused; if it is opaque or meant for another service, add console_oidc_client_id to sasl.oauthbearer.expected.audience, so that its ID tokens count: {0}"
+    )]
+    AccessToken(JwtError),
     /// The known keys don't verify the token, but they may be outdated.
     #[error(
         "the token cannot be checked, because the current key set could not be loaded in time; with the known keys: {0}"

@@ -13,6 +13,7 @@ use std::fmt;
 
 pub use self::failure::{FailureCause, LoginFailure};
 use self::scram::ScramChallenge;
+use super::Groups;
 use super::jwt::{JwtRules, KeySet};
 use super::scram::{ScramMechanism, ScramUsers};
 
@@ -89,6 +90,7 @@ pub enum Step {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Authenticated {
     pub user: String,
+    pub groups: Groups,
     /// The broker's last message, which may be empty.
     pub response: Vec<u8>,
     /// For how many more milliseconds the credential is valid, if it expires. Always positive.

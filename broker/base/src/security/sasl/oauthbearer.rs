@@ -2,7 +2,7 @@
 //! signed.
 
 use super::{Authenticated, FailureCause, Gs2Header, LoginFailure, SaslContext};
-use crate::security::jwt::Jwt;
+use crate::security::jwt::{Jwt, JwtRules};
 
 const SEPARATOR: char = '\x01';
 
@@ -14,20 +14,27 @@ pub(super) fn authenticate(
     let token = bearer_token(pairs)?;
     let keys = context.keys.ok_or(FailureCause::NoKeySet)?;
     let jwt = Jwt::verify(token, keys).map_err(FailureCause::Token)?;
-    let rules = context.token_rules;
-    let user = jwt.subject(rules).map_err(FailureCause::Token)?;
-    let failure = |cause| LoginFailure::of_user(user, cause);
-    let valid_for_ms = jwt
-        .check_claims(rules, context.now_ms)
-        .map_err(|error| failure(FailureCause::Token(error)))?;
-    if let Some(id) = header.authorization_id.filter(|id| id != user) {
-        return Err(failure(FailureCause::OtherAuthorizationId(id)));
+    let done = Authenticated::by_token(&jwt, context.token_rules, context.now_ms)?;
+    if let Some(id) = header.authorization_id.filter(|id| *id != done.user) {
+        let cause = FailureCause::OtherAuthorizationId(id);
+        return Err(LoginFailure::of_user(&done.user, cause));
     }
-    Ok(Authenticated {
-        user: user.to_owned(),
-        response: Vec::new(),
-        valid_for_ms: Some(valid_for_ms),
-    })
+    Ok(done)
+}
+
+impl Authenticated {
+    /// Checks the claims of a token.
+    pub fn by_token(token: &Jwt, rules: &JwtRules, now_ms: i64) -> Result<Self, LoginFailure> {
+        let user = token.subject(rules).map_err(FailureCause::Token)?;
+        let failure = |error| LoginFailure::of_user(user, FailureCause::Token(error));
+        let valid_for_ms = token.check_claims(rules, now_ms).map_err(failure)?;
+        Ok(Self {
+            user: user.to_owned(),
+            groups: token.groups(rules).map_err(failure)?,
+            response: Vec::new(),
+            valid_for_ms: Some(valid_for_ms),
+        })
+    }
 }
 
 /// Finds the token among the key-value pairs. The others are extensions (KIP-342), which are

@@ -5,6 +5,7 @@ use std::hint::black_box;
 
 use super::mock_credential::mock_credential;
 use super::{Authenticated, FailureCause, LoginFailure};
+use crate::security::Groups;
 use crate::security::scram::{ScramMechanism, ScramUsers};
 
 /// Takes milliseconds.
@@ -30,6 +31,7 @@ pub(super) fn authenticate(
     }
     Ok(Authenticated {
         user: user.to_owned(),
+        groups: Groups::default(),
         response: Vec::new(),
         valid_for_ms: None,
     })

@@ -7,6 +7,7 @@ use subtle::ConstantTimeEq as _;
 
 use super::mock_credential::mock_credential;
 use super::{Authenticated, FailureCause, Gs2Header, LoginFailure, SaslContext, unescape_name};
+use crate::security::Groups;
 use crate::security::scram::{ScramMechanism, ScramUsers};
 
 /// The longest first message. It is kept until the second one arrives.
@@ -101,6 +102,7 @@ impl ScramChallenge {
         let server_signature = mechanism.hmac(&credential.server_key, signed.as_bytes());
         Ok(Authenticated {
             user: self.user.clone(),
+            groups: Groups::default(),
             response: format!("v={}", BASE64.encode(server_signature)).into(),
             valid_for_ms: None,
         })

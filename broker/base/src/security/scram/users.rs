@@ -36,6 +36,10 @@ pub struct ScramUsers {
 }
 
 impl ScramUsers {
+    pub fn credential_count(&self) -> usize {
+        self.credentials.len()
+    }
+
     pub fn credential(
         &self,
         user: &str,

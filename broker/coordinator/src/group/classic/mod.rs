@@ -40,6 +40,7 @@ pub use self::member::millis;
 pub use self::membership::{HeartbeatRequest, LeaveRequest, LeaveResponse, LeavingMember};
 use self::static_member::StaticMemberReplacement;
 pub use self::sync::{SyncRequest, SyncResponse};
+use super::memory;
 use super::modern::Committer;
 use super::options::GroupOptions;
 use super::records::{CommittedOffset, CoordinatorRecord};
@@ -164,6 +165,24 @@ impl ClassicGroup {
             subscribed_topics: None,
             may_be_persisted: false,
         }
+    }
+
+    pub(crate) fn has_member(&self, id: &str) -> bool {
+        self.members.contains_key(id)
+    }
+
+    /// An estimate of the memory of its members.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let member = |it: &ClassicGroupMember| {
+            memory::MEMBER_BYTES
+                + memory::texts([&it.id, &it.client_id].into_iter().chain(&it.instance_id))
+                + memory::protocols(&it.protocols)
+                + it.assignment.len()
+        };
+        self.members.values().map(member).sum::<usize>()
+            + self.pending_joins.len() * memory::MAP_BYTES
+            + memory::texts(self.pending_joins.iter().chain(&self.protocol_type))
+            + memory::texts(self.subscribed_topics.iter().flatten())
     }
 
     /// Starts the sessions of the members that were loaded from the log. If `group.max.size` was

@@ -36,6 +36,7 @@ pub use self::heartbeat::{ConsumerHeartbeatRequest, ConsumerHeartbeatResponse};
 use self::regex::RegexMatcher;
 pub use self::regex::TopicFilter;
 use self::subscriptions::Subscriptions;
+use super::memory;
 use super::modern::{
     Committer, GroupType, INITIAL_GROUP_EPOCH, Membership, ModernContext, ModernGroup,
     ModernMember, ModernTimer, RecordEffect, ReplayedGroup,
@@ -244,6 +245,27 @@ impl ReplayedGroup for ConsumerGroup {
 }
 
 impl ModernGroup for ConsumerGroup {
+    fn memory_bytes(&self) -> usize {
+        let member = |(id, member): (&Arc<str>, &Member)| {
+            let (it, current) = (&member.metadata, &member.current);
+            let optional = it.instance_id.iter().chain(&it.rack_id);
+            let owned = current.assigned.len() + current.pending_revocation.len();
+            2 * memory::MEMBER_BYTES
+                + memory::texts([id, &it.client_id, &it.regex].into_iter().chain(optional))
+                + 2 * memory::texts(&it.topics)
+                + (it.classic.as_ref()).map_or(0, |it| memory::protocols(&it.protocols))
+                + owned * memory::ENTRY_BYTES
+        };
+        // A partition of a target is counted as owned already, which it soon is.
+        let target = |it| memory::assignment(it, 2 * memory::ENTRY_BYTES);
+        let resolved = self.subscriptions.resolved.values();
+        memory::MEMBER_BYTES
+            + self.members.iter().map(member).sum::<usize>()
+            + self.targets.values().map(target).sum::<usize>()
+            + resolved.map(memory::texts).sum::<usize>()
+            + self.matchers.len() * memory::MATCHER_BYTES
+    }
+
     fn group_type(&self) -> GroupType {
         Self::TYPE
     }

@@ -21,11 +21,22 @@ type TopicPredicate = dyn Fn(&Image, &str) -> bool + Send + Sync;
 
 /// Decides whether a member may describe a topic, by the ACLs of an image.
 #[derive(Clone)]
-pub struct TopicFilter(Arc<TopicPredicate>);
+pub struct TopicFilter {
+    allows: Arc<TopicPredicate>,
+    /// Stands for what the decisions depend on besides the image, such as the groups of the member's user.
+    fingerprint: u64,
+}
 
 impl TopicFilter {
-    pub fn new(allows: impl Fn(&Image, &str) -> bool + Send + Sync + 'static) -> Self {
-        Self(Arc::new(allows))
+    pub fn new(
+        fingerprint: u64,
+        allows: impl Fn(&Image, &str) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        let allows = Arc::new(allows);
+        Self {
+            allows,
+            fingerprint,
+        }
     }
 }
 
@@ -96,7 +107,11 @@ impl ConsumerGroup {
     /// Keeps the filter of a member's latest heartbeat.
     pub(super) fn set_topic_filter(&mut self, id: &str, filter: Option<TopicFilter>) {
         let member = self.members.get_mut(id).expect("the member has joined");
-        if member.topic_filter.is_none() && filter.is_some() && !member.metadata.regex.is_empty() {
+        let former = member.topic_filter.as_ref().map(|it| it.fingerprint);
+        let is_new = filter
+            .as_ref()
+            .is_some_and(|it| former != Some(it.fingerprint));
+        if is_new && !member.metadata.regex.is_empty() {
             self.checked_image = None;
         }
         member.topic_filter = filter;
@@ -119,7 +134,7 @@ impl ConsumerGroup {
                 .filter(|member| member.metadata.regex == pattern)
                 .find_map(|member| member.topic_filter.as_ref());
             topics.to_mut().retain(|topic| match filter {
-                Some(TopicFilter(allows)) => allows(cx.image, topic),
+                Some(TopicFilter { allows, .. }) => allows(cx.image, topic),
                 // The group was just loaded. New topics wait for the next heartbeat of such a member.
                 None => former.is_some_and(|former| former.contains(topic)),
             });

@@ -128,6 +128,9 @@ pub(crate) trait ModernGroup: Any + Debug + Send {
 
     fn member_count(&self) -> usize;
 
+    /// An estimate of the memory of its members and assignments.
+    fn memory_bytes(&self) -> usize;
+
     /// Called after the last record of the log. Starts the timers.
     fn on_loaded(&mut self, cx: &mut ModernContext<'_>);
 

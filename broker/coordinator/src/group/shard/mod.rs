@@ -8,12 +8,14 @@
 //! - [`groups`], [`offsets`] and [`transactions`]: how it handles these requests
 //! - [`group`], [`modern`] and [`consumer`]: how it passes them to groups of each type
 //! - [`mirror`] and [`mirror_expiry`]: what it does for groups that a mirror includes
+//! - [`limit`]: how it keeps within the memory for groups
 //! - [`writes`] and [`completion`]: what it writes to the log, and what happens afterwards
 
 mod completion;
 mod consumer;
 mod group;
 mod groups;
+mod limit;
 mod mirror;
 mod mirror_expiry;
 mod modern;
@@ -30,6 +32,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::ids::{ProducerId, TopicId};
+use chronik_base::limit::{Charge, Limit};
 use chronik_base::record::TransactionResult;
 use chronik_config::Settings;
 use chronik_core::metadata::{Image, TopicChange};
@@ -85,6 +88,7 @@ pub struct GroupCoordinatorShard {
     commits: u64,
     /// The number of responses that wait for earlier writes.
     waiting_responses: usize,
+    charge: Charge,
 }
 
 impl GroupCoordinatorShard {
@@ -106,12 +110,19 @@ impl GroupCoordinatorShard {
             completed_rebalances: 0,
             commits: 0,
             waiting_responses: 0,
+            charge: Charge::default(),
         }
     }
 
     /// Notifies this channel when members begin to wait for the promotion of a group.
     pub(super) fn reporting_waiters_to(mut self, new_waiters: watch::Sender<()>) -> Self {
         self.mirrored.new_waiters = new_waiters;
+        self
+    }
+
+    /// Counts the shard's memory towards this limit.
+    pub(super) fn limited_by(mut self, limit: &Arc<Limit>) -> Self {
+        self.charge = Charge::new(limit);
         self
     }
 
@@ -316,6 +327,9 @@ impl CoordinatorShard for GroupCoordinatorShard {
 
     fn handle(&mut self, request: GroupRequest, now: CurrentTime) {
         match request {
+            GroupRequest::Limited(client, request) => {
+                self.handle_within_limit(&client, *request, now);
+            }
             GroupRequest::Join(request, reply) => self.join(request, reply, now),
             GroupRequest::Sync(request, reply) => self.sync(request, reply, now),
             GroupRequest::Heartbeat(request, reply) => self.heartbeat(&request, reply, now),
@@ -386,6 +400,10 @@ impl CoordinatorShard for GroupCoordinatorShard {
                 .expect("the timers of a group are removed with it");
             self.remove_if_unused(&id);
         }
+    }
+
+    fn measure_memory(&mut self) {
+        self.measure();
     }
 
     fn take_writes(&mut self) -> Vec<LogWrite> {

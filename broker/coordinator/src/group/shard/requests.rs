@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use chronik_base::limit::Client;
 use chronik_core::log::Verification;
 use chronik_protocol::ErrorCode;
 
@@ -74,6 +75,8 @@ pub struct ListedGroup {
 /// A request to a shard, with the channel for its response.
 #[derive(Debug)]
 pub enum GroupRequest {
+    /// A request that `chronik.group.memory.bytes` applies to.
+    Limited(Client, Box<Self>),
     Join(JoinRequest, Reply<JoinResponse>),
     Sync(SyncRequest, Reply<SyncResponse>),
     Heartbeat(HeartbeatRequest, Reply<ErrorCode>),
@@ -120,10 +123,19 @@ pub enum GroupRequest {
 }
 
 impl GroupRequest {
+    /// The same request, but refused if this client may add no more to the node's groups.
+    #[must_use]
+    pub fn limited(self, client: Client) -> Self {
+        Self::Limited(client, Box::new(self))
+    }
+
     /// Responds with `error` if the request queues a write, and returns the request otherwise. Used
     /// while too many records wait to be appended.
     pub fn reject_write(self, error: ErrorCode) -> Option<Self> {
         match self {
+            Self::Limited(client, request) => {
+                return request.reject_write(error).map(|it| it.limited(client));
+            }
             Self::CommitOffsets(_, reply)
             | Self::CommitTransactionalOffsets(_, _, reply)
             | Self::WriteMarker(_, reply) => respond(reply, Err(error)),

@@ -20,6 +20,7 @@ use chronik_protocol::ErrorCode;
 pub use self::assignor::SIMPLE_ASSIGNOR;
 pub use self::heartbeat::{ShareHeartbeatRequest, ShareHeartbeatResponse};
 pub use self::state_partitions::{STATE_CHANGE_TIMEOUT, StateChange, StateRequest};
+use super::memory;
 use super::modern::{
     Committer, GroupType, INITIAL_GROUP_EPOCH, ModernContext, ModernGroup, ModernTimer,
     RecordEffect, ReplayedGroup,
@@ -107,6 +108,24 @@ fn member_tombstones(member: &Arc<str>) -> [ShareGroupRecord; 3] {
 }
 
 impl ModernGroup for ShareGroup {
+    fn memory_bytes(&self) -> usize {
+        let member = |(id, it): (&Arc<str>, &ShareMemberMetadata)| {
+            memory::MEMBER_BYTES
+                + memory::texts([id, &it.client_id].into_iter().chain(&it.rack_id))
+                + memory::texts(&it.topics)
+        };
+        let target = |it| 2 * memory::assignment(it, size_of::<i64>());
+        let state = &self.state_partitions;
+        let topics = state
+            .initializing
+            .values()
+            .chain(state.initialized.values());
+        memory::MEMBER_BYTES
+            + self.members.iter().map(member).sum::<usize>()
+            + self.targets.values().map(target).sum::<usize>()
+            + topics.map(|(_, it)| it.len()).sum::<usize>() * memory::SHARE_PARTITION_BYTES
+    }
+
     fn group_type(&self) -> GroupType {
         Self::TYPE
     }

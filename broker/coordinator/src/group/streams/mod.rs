@@ -29,6 +29,7 @@ pub use self::request::{StreamsHeartbeat, StreamsHeartbeatResult};
 pub use self::status::{Status, StatusCode, short_list};
 use self::target::TopologyCache;
 pub use self::topology::invalid_topology;
+use super::memory;
 use super::modern::{
     Committer, GroupType, INITIAL_GROUP_EPOCH, Membership, ModernContext, ModernGroup,
     ModernMember, ModernTimer, RecordEffect, ReplayedGroup,
@@ -232,6 +233,30 @@ impl ReplayedGroup for StreamsGroup {
 }
 
 impl ModernGroup for StreamsGroup {
+    fn memory_bytes(&self) -> usize {
+        let member = |(id, member): (&Arc<str>, &StreamsMember)| {
+            let (it, current) = (&member.metadata, &member.current);
+            let optional = it.instance_id.iter().chain(&it.rack_id);
+            let tasks = member.target.len() + 2 * current.assigned.len() + current.revoking.len();
+            3 * memory::MEMBER_BYTES
+                + memory::texts(
+                    [id, &it.client_id, &it.process_id]
+                        .into_iter()
+                        .chain(optional),
+                )
+                + memory::texts(it.client_tags.keys().chain(it.client_tags.values()))
+                + (tasks + member.offsets.len() + member.end_offsets.len()) * memory::ENTRY_BYTES
+        };
+        let topology = self.topology.as_deref().map_or(0, |it| {
+            let names = it.topic_names().map(|name| memory::MAP_BYTES + name.len());
+            it.subtopologies.len() * memory::MAP_BYTES + names.sum::<usize>()
+        });
+        memory::MEMBER_BYTES
+            + self.members.iter().map(member).sum::<usize>()
+            + self.holders.len() * memory::MAP_BYTES
+            + topology
+    }
+
     fn group_type(&self) -> GroupType {
         Self::TYPE
     }

@@ -61,6 +61,8 @@ pub(super) enum ShareRequest {
         log_records: u64,
         reply: Reply<bool>,
     },
+    /// Lists the share partitions that have records in the state `Archiving`.
+    ListArchiving(Reply<Vec<SharePartitionKey>>),
 }
 
 pub(super) enum Completion {
@@ -293,6 +295,13 @@ impl CoordinatorShard for ShareCoordinatorShard {
                 });
                 self.queue(Vec::new(), Completion::SnapshotAll(reply));
             }
+            ShareRequest::ListArchiving(reply) => {
+                let archiving = self.partitions.iter().filter(|(_, stored)| {
+                    let batches = &stored.current.state.batches;
+                    batches.iter().any(|batch| batch.state.is_archiving())
+                });
+                respond(reply, archiving.map(|(key, _)| key.clone()).collect());
+            }
         }
     }
 
@@ -300,6 +309,7 @@ impl CoordinatorShard for ShareCoordinatorShard {
         match request {
             ShareRequest::Operation(_, _, reply) => respond(reply, Err(error)),
             ShareRequest::SnapshotAll { reply, .. } => respond(reply, false),
+            ShareRequest::ListArchiving(reply) => respond(reply, Vec::new()),
         }
         None
     }

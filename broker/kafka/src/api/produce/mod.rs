@@ -8,9 +8,11 @@ mod batch;
 mod batch_order;
 mod delayed_produce;
 mod mirror;
+mod producer_limit;
 mod response;
 mod shared_ids;
 mod transaction;
+mod turn;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -33,6 +35,7 @@ pub use self::delayed_produce::DelayedProduce;
 use self::delayed_produce::{AckCountdown, AppendedRequest};
 use self::mirror::PendingForward;
 use self::response::{PartitionOutcome, failed_check_response, rejected_response};
+use self::turn::Turn;
 use crate::RequestContext;
 use crate::common::errors::ToErrorCode;
 use crate::common::replica_lookup::find_replica;
@@ -49,7 +52,7 @@ const MIN_FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 
 /// Handles a Produce request. The records are usually appended before this returns. If the WAL is
-/// full, if a batch takes long to decompress, if it is a transaction's first batch in its partition,
+/// full, if the batches take long to decompress, if one is a transaction's first batch in its partition,
 /// or if it has to be compared with a stored one, the returned future appends the remaining records.
 pub fn handle(
     context: RequestContext,
@@ -66,11 +69,12 @@ pub fn handle(
         )));
     }
     while let Some(batch) = appender.next_batch() {
-        let admission = batch
-            .partition
-            .log()
-            .admit(batch.records.len())
-            .now_or_never();
+        let admission = if appender.turn.admit(&batch) {
+            let log = batch.partition.log();
+            log.admit(batch.records.len()).now_or_never()
+        } else {
+            None
+        };
         let delayed = match admission {
             Some(admission) => appender.append(batch, admission),
             None => Some(batch),
@@ -117,6 +121,7 @@ struct RequestAppender {
     countdown: Arc<AckCountdown>,
     forwards: Vec<PendingForward>,
     ordered: SmallVec<[OrderedBatch; 1]>,
+    turn: Turn,
     /// A second reference to the request, which makes the log copy each batch. Without it, the last
     /// batch would keep the whole request in memory. `None` if one batch is nearly all of the request.
     _body: Option<Bytes>,
@@ -185,6 +190,7 @@ impl RequestAppender {
                 .into_iter()
                 .map(|(topic, partitions)| (topic.into_copy(), partitions))
                 .collect(),
+            turn: Turn::default(),
             partitions: request.partitions.into_iter(),
             topic: (0, first_topic),
             outcomes: SmallVec::new(),
@@ -212,7 +218,8 @@ impl RequestAppender {
         let topic = self.advance_topic();
         let checked = self.check(&self.topics[topic].0, &records);
         let checked = checked.and_then(|batch| self.check_order(batch));
-        Some(checked.map_err(|error| failed_check_response(records.index, error)))
+        let checked = checked.map_err(|error| failed_check_response(records.index, error));
+        Some(checked.and_then(|batch| self.check_producer_limit(batch)))
     }
 
     /// Counts a partition of the current topic, and returns the index of that topic.
@@ -341,8 +348,8 @@ impl RequestAppender {
         });
     }
 
-    /// Appends `batch` and all batches after it. Waits for room in the WAL, and offloads slow
-    /// batches. It asks for room for one batch at a time, so no request waits for room while it
+    /// Appends `batch` and all batches after it. Waits for room in the WAL, offloads slow batches,
+    /// and yields after each turn. It asks for room for one batch at a time, so no request waits for room while it
     /// holds some.
     async fn append_remaining(mut self, batch: PartitionBatch) -> DelayedProduce {
         let broker = Arc::clone(&self.context.broker);
@@ -353,6 +360,10 @@ impl RequestAppender {
                 next = self.next_batch();
                 continue;
             }
+            while !batch.is_slow && !self.turn.admit(&batch) {
+                tokio::task::yield_now().await;
+                self.turn = Turn::default();
+            }
             let admission = batch.partition.log().admit(batch.records.len()).await;
             let slow = if batch.is_slow {
                 let append = move || {
@@ -362,6 +373,7 @@ impl RequestAppender {
                 };
                 let (appender, slow) = broker.offload.cpu.run(append).await;
                 self = appender;
+                self.turn = Turn::default();
                 slow
             } else {
                 self.append(batch, admission)

@@ -62,7 +62,8 @@ async fn heartbeat(
     let topics = heartbeat.topology.iter().flat_map(|it| it.topic_names());
     access.authorize_topics(AclOperation::Describe, topics)?;
     let (group_id, member_id) = (heartbeat.group_id.clone(), heartbeat.member_id.clone());
-    let request = |reply| GroupRequest::StreamsHeartbeat(heartbeat, reply);
+    let request =
+        |reply| GroupRequest::StreamsHeartbeat(heartbeat, reply).limited(context.client());
     let mut result = broker
         .groups
         .request_with_timeout(&group_id, request)

@@ -139,6 +139,18 @@ async fn the_status_says_why_a_topic_was_not_created() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_status_names_the_rule_that_an_internal_topic_would_break() {
+    let rule = "chronik.topic.rules.max.partitions";
+    let test = start(&[(rule, "1")]);
+    let statuses = send(&test, 1, join(|_| {})).await.status.expect("a list");
+    let detail = statuses[0].status_detail.as_str();
+    assert!(
+        detail.contains("log (") && detail.contains(rule),
+        "{detail}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn bad_requests_are_refused() {
     use ErrorCode::{InvalidRequest, StreamsInvalidTopology};
     let test = start(&[]);

@@ -12,7 +12,7 @@ use chronik_base::io::net::tls::trust::{ServerVerifier, TrustStore};
 use chronik_base::io::text::decode_text;
 use chronik_base::security::jwt::{InvalidKeySet, KeySet};
 use chronik_config::{JwksEndpoint, JwksTrust};
-use hyper::header::{ACCEPT, USER_AGENT};
+use hyper::header::ACCEPT;
 use hyper::{Request, StatusCode, Uri};
 use rustls::ClientConfig;
 
@@ -111,9 +111,7 @@ fn system_trust() -> Result<TrustStore, DownloadError> {
 
 /// Redirects are not followed: only the configured server decides which keys are trusted.
 async fn get(url: Uri, client: &HttpClient) -> Result<Bytes, DownloadError> {
-    let request = Request::get(url)
-        .header(ACCEPT, "application/jwk-set+json, application/json")
-        .header(USER_AGENT, concat!("chronik/", env!("CARGO_PKG_VERSION")));
+    let request = Request::get(url).header(ACCEPT, "application/jwk-set+json, application/json");
     let response = client.send(request, Bytes::new()).await?;
     if response.status() != StatusCode::OK {
         return Err(DownloadError::Status(response.status()));

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use super::client::{error, token_request};
 use super::*;
-use crate::{ProviderTokens, WebAuthenticator, WebLoginError};
+use crate::{Grant, ProviderTokens, WebAuthenticator, WebLogin, WebLoginError};
 
 const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
 const BACKOFF: Range<Duration> = Duration::from_millis(100)..Duration::from_secs(1);
@@ -188,11 +188,49 @@ async fn a_browser_logs_in_with_a_token_for_as_long_as_that_is_valid() {
     let address = Ipv4Addr::LOCALHOST.into();
     let token = issuer.token("service", now + 600, json!({}));
     let login = authenticator.check_token(&token, address).await.unwrap();
-    assert_eq!(login.principal.as_str(), "User:service");
+    assert_eq!(login.identity.principal.as_str(), "User:service");
     assert!((500..700).contains(&login.valid_for.unwrap().as_secs()));
     let expired = issuer.token("service", now - 600, json!({}));
     let refused = authenticator.check_token(&expired, address).await;
     assert_eq!(refused.err(), Some(WebLoginError::Refused));
+}
+
+async fn sign_on(
+    authenticator: &WebAuthenticator,
+    tokens: &ProviderTokens<'_>,
+) -> Result<WebLogin, WebLoginError> {
+    let address = Ipv4Addr::LOCALHOST.into();
+    let signed = authenticator
+        .verify_provider_tokens(tokens, address)
+        .await?;
+    authenticator
+        .accept_provider_token(signed, None, address)
+        .await
+}
+
+#[tokio::test]
+async fn a_refresh_is_for_the_same_subject_and_needs_an_id_token_only_if_that_counts() {
+    let provider = Provider::start(None).await;
+    let issuer = provider.publish("k");
+    let authenticator = WebAuthenticator(Arc::clone(&provider.listener.acceptor));
+    let exp = provider.listener.test.broker.clock.wall_ms() / 1000 + 600;
+    for (client_id, subject, is_accepted) in [
+        ("kafka", Some("alice"), true),
+        ("kafka", Some("bob"), false),
+        ("kafka", None, false),
+        ("console", Some("bob"), false),
+        ("console", None, true),
+    ] {
+        let id_token = subject.map(|it| issuer.token(it, exp, json!({"aud": client_id})));
+        let tokens = ProviderTokens {
+            id_token: &id_token.unwrap_or_default(),
+            access_token: &issuer.token("alice", exp, json!({})),
+            client_id,
+            grant: Grant::Refresh { subject: "alice" },
+        };
+        let login = sign_on(&authenticator, &tokens).await;
+        assert_eq!(login.is_ok(), is_accepted, "{client_id} {subject:?}");
+    }
 }
 
 #[tokio::test]
@@ -229,14 +267,12 @@ async fn an_id_token_counts_only_for_this_client_and_this_login() {
             id_token: &signer.token("by-id-token", now + 600, claims.clone()),
             access_token: &access_token,
             client_id,
-            nonce: "n",
+            grant: Grant::Login { nonce: "n" },
         };
-        let login = authenticator
-            .check_provider_tokens(&tokens, Ipv4Addr::LOCALHOST.into())
-            .await;
+        let login = sign_on(&authenticator, &tokens).await;
         let expected = user.map(str::to_owned).ok_or(WebLoginError::Refused);
         assert_eq!(
-            login.map(|it| it.principal.name().to_owned()),
+            login.map(|it| it.identity.principal.name().to_owned()),
             expected,
             "{claims}"
         );
@@ -280,9 +316,9 @@ async fn an_unverified_email_address_logs_in_on_no_path() {
                 id_token: &token(client_id, of_id_token),
                 access_token: &token("kafka", of_access_token),
                 client_id,
-                nonce: "n",
+                grant: Grant::Login { nonce: "n" },
             };
-            let login = authenticator.check_provider_tokens(&tokens, address).await;
+            let login = sign_on(&authenticator, &tokens).await;
             assert_eq!(
                 login.is_ok(),
                 is_accepted,

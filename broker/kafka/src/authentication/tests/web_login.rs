@@ -30,7 +30,7 @@ async fn a_password_counts_only_where_a_kafka_client_could_use_it() {
         let login = authenticator.check_password(user, password, ADDRESS).await;
         let expected = is_accepted.then(|| format!("User:{user}"));
         assert_eq!(
-            login.map(|it| it.principal.to_string()),
+            login.map(|it| it.identity.principal.to_string()),
             expected.ok_or(WebLoginError::Refused),
             "{mechanism} {user}"
         );

@@ -25,6 +25,8 @@ const EVICTION_AGE: Duration = Duration::from_mins(2);
 /// The most partitions in all sessions, which bounds their memory. Beyond it, clients fetch without
 /// sessions.
 const MAX_PARTITIONS: usize = 250_000;
+/// A small node has fewer: one for this much of its memory. Each takes a few hundred bytes.
+const MEMORY_PER_PARTITION: u64 = 8 << 10;
 /// The epoch of a request that opens a session.
 const INITIAL_EPOCH: i32 = 0;
 /// The epoch of a request that closes a session, or that has none.
@@ -35,6 +37,7 @@ const TOPIC_IDS_VERSION: i16 = 13;
 /// The fetch sessions of this node.
 pub struct FetchSessionCache {
     max_sessions: usize,
+    max_partitions: usize,
     sessions: Mutex<HashMap<i32, CacheEntry>>,
 }
 
@@ -110,7 +113,19 @@ impl FetchSessionCache {
     pub fn new(max_sessions: usize) -> Self {
         Self {
             max_sessions,
+            max_partitions: MAX_PARTITIONS,
             sessions: Mutex::default(),
+        }
+    }
+
+    /// Lowers the number of partitions for a node with this much memory.
+    #[must_use]
+    pub fn within(self, memory_bytes: u64) -> Self {
+        let max_partitions =
+            (memory_bytes / MEMORY_PER_PARTITION).min(MAX_PARTITIONS as u64) as usize;
+        Self {
+            max_partitions,
+            ..self
         }
     }
 
@@ -163,7 +178,7 @@ impl FetchSessionCache {
         let epoch = session.epoch;
         drop(session);
         let session = Arc::clone(&entry.session);
-        if total_partitions(&sessions) > MAX_PARTITIONS {
+        if total_partitions(&sessions) > self.max_partitions {
             sessions.remove(&request.session_id);
             return Err(ErrorCode::FetchSessionIdNotFound);
         }
@@ -243,7 +258,12 @@ impl FetchSessionCache {
         mut random_id: impl FnMut() -> i32,
     ) -> i32 {
         let mut sessions = self.sessions.lock();
-        if !make_room(&mut sessions, self.max_sessions, fetched.len(), now) {
+        if !make_room(
+            &mut sessions,
+            (self.max_sessions, self.max_partitions),
+            fetched.len(),
+            now,
+        ) {
             return 0;
         }
         let id = loop {
@@ -273,13 +293,13 @@ impl FetchSessionCache {
 /// that is smaller. Returns whether there is room.
 fn make_room(
     sessions: &mut HashMap<i32, CacheEntry>,
-    max_sessions: usize,
+    (max_sessions, max_partitions): (usize, usize),
     size: usize,
     now: Duration,
 ) -> bool {
     // `removed` is the number of partitions of a session that would be removed.
     let partitions_fit = |sessions: &HashMap<i32, CacheEntry>, removed: usize| {
-        total_partitions(sessions) - removed + size <= MAX_PARTITIONS
+        total_partitions(sessions) - removed + size <= max_partitions
     };
     while sessions.len() >= max_sessions || !partitions_fit(sessions, 0) {
         let least_recently_used = sessions

@@ -6,6 +6,7 @@
 //! flush. All responses that are ready at a wake-up are sent in one write, so a commit round of the
 //! WAL costs a connection one wake-up and one system call.
 
+mod blocked_socket;
 mod progress;
 mod receive_buffer;
 mod requests;
@@ -17,6 +18,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -27,16 +29,17 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::sync::futures::OwnedNotified;
 use tokio::time::{Instant, Sleep};
 
+use self::blocked_socket::BlockedSocket;
 use self::receive_buffer::ReceiveBuffer;
 use self::requests::MemoryRequest;
-use self::send_buffer::SendBuffer;
+use self::send_buffer::{SendBuffer, TURN_BYTES};
 use self::transport::Transport;
 use super::listener_context::{CloseSignal, ListenerContext};
 use super::request_memory::RequestReservation;
 use crate::api_spec::ApiSpec;
 use crate::authentication::Reauthentication;
 use crate::close_reason::{AuthenticationError, CloseReason, ListenerEvent};
-use crate::request_handler::{ApiRequestHandler, ApiResponse, ResponseFuture};
+use crate::request_handler::{ApiRequestHandler, ApiResponse, ResponseFuture, TURN};
 use crate::session::Session;
 
 /// The most bytes to read ahead while no request may start. That is enough to notice that the
@@ -107,12 +110,17 @@ pub(crate) struct Connection<H: ApiRequestHandler, T> {
     timer: Pin<Box<Sleep>>,
     /// The waker that is registered with `close_signalled` and `timer`.
     waker: Option<Waker>,
-    /// The last time that the client sent or read something, or that a request was finished.
+    /// The last time that the client sent or read something, or that a request was started or
+    /// finished. It also tells when a turn is over, without another look at the clock.
     last_activity: Instant,
     /// When the request that is being received began to arrive.
     receiving_since: Option<Instant>,
     /// When the client last read something, while the socket accepts no more responses.
     unread_since: Option<Instant>,
+    /// Set together with `unread_since`.
+    blocked: Option<BlockedSocket>,
+    /// Whether the log has named this client as one that holds memory which others wait for.
+    is_reported: bool,
 }
 
 impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {
@@ -142,6 +150,8 @@ impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {
             last_activity: now,
             receiving_since: None,
             unread_since: None,
+            blocked: None,
+            is_reported: false,
         }
     }
 
@@ -158,6 +168,7 @@ impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {
     /// completed without its client, it is returned too.
     pub(crate) async fn serve(mut self) -> (CloseReason, Option<ResponseFuture>) {
         let reason = std::future::poll_fn(|cx| self.poll(cx)).await;
+        self.session.has_ended.store(true, Ordering::Relaxed);
         self.listener.handler.connection_closed(self.session.peer);
         // TLS announces the end, if the socket has room for that. The stream is closed anyway.
         drop(self.stream.shutdown().now_or_never());
@@ -193,14 +204,23 @@ impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {
             }
             _ => {}
         }
+        let turn_end = Instant::now() + TURN;
         loop {
             self.poll_throttle(cx);
-            if self.poll_deferred(cx) | self.poll_responses(cx) | self.start_requests(cx) {
+            let progress = self.poll_deferred(cx)
+                | self.poll_responses(cx)
+                | self.start_requests(turn_end, cx);
+            let is_turn_over = self.last_activity >= turn_end;
+            if progress && !is_turn_over {
                 continue;
             }
             let could_start = self.may_start();
             if let Err(error) = self.poll_send(cx) {
                 return Poll::Ready(CloseReason::Network(error));
+            }
+            if is_turn_over {
+                cx.waker().wake_by_ref();
+                return Poll::Pending;
             }
             if !could_start && self.may_start() {
                 // The next request may have arrived already, and then nothing else would wake this
@@ -306,6 +326,7 @@ impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {
             return Ok(());
         }
         let mut sent = 0;
+        self.unsent.is_sparing = self.has_too_many_blocked_sockets();
         let outcome = self.unsent.poll_send(&mut self.stream, cx, &mut sent);
         self.listener.metrics.sent_bytes.inc_by(sent as u64);
         match outcome {
@@ -313,11 +334,16 @@ impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {
                 if self.unread_since.take().is_some() {
                     self.last_activity = Instant::now();
                 }
+                self.count_if_unsent(sent)?;
             }
             Poll::Ready(Err(error)) => return Err(error),
             Poll::Pending => {
                 if sent > 0 || self.unread_since.is_none() {
                     self.unread_since = Some(Instant::now());
+                }
+                // After a whole turn, the socket may well take more.
+                if sent < TURN_BYTES {
+                    self.count_as_blocked();
                 }
             }
         }
@@ -349,6 +375,10 @@ impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {
                 self.received.note_read(read);
                 self.listener.metrics.received_bytes.inc_by(read as u64);
                 self.last_activity = Instant::now();
+                // Most clients send their next request when they have read the last response.
+                if self.unsent.is_empty() {
+                    self.count_if_unsent(0)?;
+                }
             }
             // Most clients close a TLS connection without announcing it. A frame has its length,
             // so a request that is cut off is never taken for a whole one.

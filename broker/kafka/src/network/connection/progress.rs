@@ -64,6 +64,30 @@ impl ConnectionProgress {
         Ok(next_check)
     }
 
+    /// Describes the memory that others wait for, if the client has held it for the grace period.
+    pub(super) fn delays_others(
+        &self,
+        limits: &ConnectionLimits,
+        now: Instant,
+    ) -> Option<&'static str> {
+        let holds = |contended: Option<bool>, since: Option<Instant>| {
+            contended == Some(true)
+                && since.is_some_and(|since| since + limits.contended_receive_grace <= now)
+        };
+        let receiving_since = self.receiving.map(|request| request.since);
+        if holds(self.request_memory_contended, receiving_since) {
+            Some(
+                "requests wait for memory (queued.max.request.bytes), and this client holds some while it sends slowly",
+            )
+        } else if holds(self.response_memory_contended, self.unread_since) {
+            Some(
+                "responses wait for memory (chronik.response.memory.bytes), and this client holds some while it does not read",
+            )
+        } else {
+            None
+        }
+    }
+
     /// Whether others wait for memory of this connection. `None` if it has reserved none.
     fn memory_contended(&self) -> Option<bool> {
         let contended = [
@@ -166,6 +190,15 @@ mod tests {
         let reader = reader(since, Some(true));
         assert_eq!(close_reason(&reader, since + 4 * SECOND), None);
         assert_eq!(close_reason(&reader, since + 5 * SECOND), slow);
+    }
+
+    #[test]
+    fn a_reader_delays_others_if_they_wait_and_it_has_paused_for_the_grace_period() {
+        let since = start();
+        let cause = |contended, now| reader(since, contended).delays_others(&limits(), now);
+        assert_eq!(cause(Some(true), since), None);
+        assert_eq!(cause(Some(false), since + SECOND), None);
+        assert!(cause(Some(true), since + SECOND).is_some_and(|it| it.starts_with("responses")));
     }
 
     /// Its next request has reserved memory before it stopped reading.

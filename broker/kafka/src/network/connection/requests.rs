@@ -16,7 +16,7 @@ use crate::api_spec::API_VERSIONS_KEY;
 use crate::close_reason::CloseReason;
 use crate::common::version_negotiation;
 use crate::frame_size::InvalidFrameSize;
-use crate::network::request_memory::RequestReservation;
+use crate::network::request_memory::{RequestReservation, TINY_REQUEST_BYTES};
 use crate::request_handler::{ApiRequest, ApiRequestHandler, ApiResponse, StartedRequest};
 
 /// The most requests of a connection that may wait for their responses.
@@ -45,7 +45,7 @@ pub(super) enum MemoryRequest {
 
 /// The memory to reserve for a request, in bytes. A decoded list takes many times its encoded size,
 /// except in Produce and Fetch.
-pub(super) fn required_memory(api_key: Option<i16>, len: usize) -> usize {
+fn required_memory(api_key: Option<i16>, len: usize) -> usize {
     let has_lists = !matches!(api_key, Some(PRODUCE | FETCH));
     if has_lists && len > LARGE_LIST_REQUEST_BYTES {
         len * DECODED_LIST_FACTOR
@@ -82,16 +82,16 @@ impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {
         }
     }
 
-    /// Starts the requests that have arrived, as far as limits and order allow. Returns whether any
-    /// was started.
-    pub(super) fn start_requests(&mut self, cx: &mut Context<'_>) -> bool {
+    /// Starts the requests that have arrived, as far as limits, order and the turn allow. Returns
+    /// whether any was started.
+    pub(super) fn start_requests(&mut self, turn_end: Instant, cx: &mut Context<'_>) -> bool {
         if !self.may_start() && matches!(self.memory, MemoryRequest::Waiting(_)) {
             // Nothing polls this request for memory now. It would be granted memory that it cannot
             // use, while other connections wait for it.
             self.memory = MemoryRequest::None;
         }
         let mut progress = false;
-        while self.may_start() {
+        while self.may_start() && self.last_activity < turn_end {
             let frame = match self.next_frame() {
                 Ok(Some(frame)) => frame,
                 Ok(None) => break,
@@ -100,7 +100,9 @@ impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {
                     return true;
                 }
             };
-            self.poll_memory(frame, cx);
+            if frame.complete || frame.len > TINY_REQUEST_BYTES {
+                self.poll_memory(frame, cx);
+            }
             if !frame.complete {
                 break;
             }
@@ -159,11 +161,12 @@ impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {
         } else {
             (reservation.attach_to(frame), None)
         };
+        self.last_activity = Instant::now();
         let request = InFlightRequest {
             api,
             version,
             correlation_id: header.correlation_id,
-            received_at: Instant::now(),
+            received_at: self.last_activity,
             len,
             reservation,
         };
@@ -174,8 +177,13 @@ impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {
             .finish(frame, api.is_flexible(version))
             .map_err(CloseReason::InvalidHeader)?;
         if let Some(reauthentication) = &self.reauthentication
-            && let Some(response) =
-                reauthentication.intercept(api, version, &body, request.received_at)?
+            && let Some(response) = reauthentication.intercept(
+                &self.session,
+                api,
+                version,
+                &body,
+                request.received_at,
+            )?
         {
             self.serial = Some(SerialRequest {
                 response,

@@ -1,5 +1,8 @@
 //! The responses that a connection has to send. Responses that are ready at the same time are sent
 //! in one write.
+//!
+//! What a client does not read stays in its socket, and after `sendfile` it keeps its pages in the
+//! page cache. So a socket takes only a little ahead, and next to nothing while memory is scarce.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -9,12 +12,14 @@ use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, BufMut, BytesMut};
 use chronik_base::io::disk::FileRegion;
+use chronik_base::io::net::unsent;
 use chronik_protocol::response_memory::ResponseReservation;
 use chronik_protocol::{Chunk, ResponseBody};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
 use super::transport::Transport;
+use crate::network::limits::UNSENT_SOCKET_BYTES;
 
 /// The most slices in one vectored write.
 const MAX_SLICES: usize = 256;
@@ -23,6 +28,11 @@ const MAX_KEPT_CAPACITY: usize = 4 << 10;
 /// Without `sendfile`, a file is read in pieces of this size. A piece is then still in the CPU's
 /// cache when it is encrypted.
 const FILE_PIECE_BYTES: usize = 128 << 10;
+/// The size of a write while the buffer is sparing, which is that of a TLS record. The socket gets the
+/// next one when it has sent this one.
+const SPARING_PIECE_BYTES: usize = 16 << 10;
+/// After so many bytes, other connections have their turn.
+pub(super) const TURN_BYTES: usize = 1 << 20;
 
 /// Encoded responses that have not been sent.
 #[derive(Debug, Default)]
@@ -40,6 +50,10 @@ pub(super) struct SendBuffer {
     /// Whether the stream still holds bytes that were written to it, as TLS does when the socket is
     /// full.
     unflushed: bool,
+    /// Whether to keep the socket nearly empty, at the cost of a copy and of more system calls.
+    pub(super) is_sparing: bool,
+    /// The limit for unsent bytes that the socket has. 0 before the first write.
+    socket_limit: u32,
 }
 
 impl SendBuffer {
@@ -109,21 +123,41 @@ impl SendBuffer {
         self.len() == 0 && !self.unflushed
     }
 
-    /// Writes until everything is sent or the socket accepts no more. Adds the number of bytes
-    /// written to `sent` in both cases.
+    /// Writes until everything is sent, the socket accepts no more, or the turn is over. Adds the
+    /// number of bytes written to `sent` in all cases.
     pub(super) fn poll_send(
         &mut self,
         stream: &mut impl Transport,
         cx: &mut Context<'_>,
         sent: &mut usize,
     ) -> Poll<io::Result<()>> {
-        while !self.chunks.is_empty() || !self.tail.is_empty() {
+        let turn_end = *sent + TURN_BYTES;
+        while self.chunk_bytes > 0 || !self.tail.is_empty() {
+            if *sent >= turn_end {
+                cx.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+            let is_sparing = self.is_sparing && self.len() > SPARING_PIECE_BYTES;
+            if let Some(socket) = stream.underlying_socket() {
+                self.limit_socket(socket, is_sparing)?;
+                if is_sparing {
+                    ready!(poll_room(socket, cx))?;
+                }
+            }
+            let (max_bytes, socket) = if is_sparing {
+                (SPARING_PIECE_BYTES, None)
+            } else {
+                (usize::MAX, stream.socket())
+            };
             let written = match self.chunks.front_mut() {
-                None => ready!(Pin::new(&mut *stream).poll_write(cx, &self.tail))?,
-                Some(Chunk::Memory(_)) => ready!(self.poll_write_memory(stream, cx))?,
+                None => {
+                    let bytes = &self.tail[..self.tail.len().min(max_bytes)];
+                    ready!(Pin::new(&mut *stream).poll_write(cx, bytes))?
+                }
+                Some(Chunk::Memory(_)) => ready!(self.poll_write_memory(stream, max_bytes, cx))?,
                 Some(Chunk::File(region)) => {
-                    let Some(written) = ready!(poll_sendfile(stream.socket(), region, cx))? else {
-                        let piece = region.read(FILE_PIECE_BYTES)?;
+                    let Some(written) = ready!(poll_sendfile(socket, region, cx))? else {
+                        let piece = region.read(FILE_PIECE_BYTES.min(max_bytes))?;
                         region.advance(piece.len());
                         self.chunks.pop_front_if(|rest| rest.is_empty());
                         self.chunks.push_front(Chunk::Memory(piece));
@@ -145,10 +179,25 @@ impl SendBuffer {
         flushed
     }
 
-    /// Writes what comes before the next file.
+    /// Needs a system call only if the limit changes.
+    fn limit_socket(&mut self, socket: &TcpStream, is_sparing: bool) -> io::Result<()> {
+        let limit = if is_sparing {
+            SPARING_PIECE_BYTES / 4
+        } else {
+            UNSENT_SOCKET_BYTES
+        } as u32;
+        if limit != self.socket_limit {
+            unsent::set_limit(socket, limit)?;
+            self.socket_limit = limit;
+        }
+        Ok(())
+    }
+
+    /// Writes what comes before the next file, up to `max_bytes`.
     fn poll_write_memory(
         &self,
         stream: &mut impl Transport,
+        mut max_bytes: usize,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
         let chunks = self.chunks.iter().map(|chunk| match chunk {
@@ -161,7 +210,8 @@ impl SendBuffer {
         let mut slices = [IoSlice::new(&[]); MAX_SLICES];
         let mut count = 0;
         for (slice, bytes) in slices.iter_mut().zip(in_memory) {
-            *slice = IoSlice::new(bytes);
+            *slice = IoSlice::new(&bytes[..bytes.len().min(max_bytes)]);
+            max_bytes -= slice.len();
             count += 1;
         }
         Pin::new(stream).poll_write_vectored(cx, &slices[..count])
@@ -208,7 +258,27 @@ impl SendBuffer {
     /// Frees the memory of an empty buffer.
     pub(super) fn release(&mut self) {
         if self.is_empty() {
-            *self = Self::default();
+            *self = Self {
+                socket_limit: self.socket_limit,
+                ..Self::default()
+            };
+        }
+    }
+}
+
+/// Waits until the socket has sent nearly everything. A write alone would not tell, because it may
+/// always fill up the last packet.
+fn poll_room(socket: &TcpStream, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    loop {
+        ready!(socket.poll_write_ready(cx))?;
+        let room = || {
+            unsent::has_room(socket)?
+                .then_some(())
+                .ok_or(io::ErrorKind::WouldBlock.into())
+        };
+        match socket.try_io(Interest::WRITABLE, room) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+            outcome => return Poll::Ready(outcome),
         }
     }
 }
@@ -311,6 +381,22 @@ mod tests {
             let (sent, received) = transfer(responses(&file).0, tokio::io::duplex(50_000)).await;
             assert!(sent.is_ok() && received == expected);
         }
+    }
+
+    #[tokio::test]
+    async fn a_sparing_buffer_sends_the_same_bytes() {
+        let folder = tempfile::tempdir().unwrap();
+        let (mut buffer, mut expected) = responses(&file(&RealDisk, folder.path()));
+        buffer.is_sparing = true;
+        let mut body = ResponseBody::default();
+        body.push_data(vec![1; 100_000].into());
+        body.fields().extend_from_slice(&vec![2; 100_000]);
+        expected.extend_from_slice(&(4 + body.len() as i32).to_be_bytes());
+        expected.extend_from_slice(&2_i32.to_be_bytes());
+        expected.extend_from_slice(&body.to_bytes());
+        buffer.push_response(2, 0, body);
+        let (sent, received) = transfer(buffer, sockets().await).await;
+        assert!(sent.is_ok() && received == expected);
     }
 
     #[tokio::test]

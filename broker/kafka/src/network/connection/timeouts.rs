@@ -3,20 +3,21 @@
 use std::collections::VecDeque;
 use std::task::{Context, Poll};
 
+use chronik_base::io::rate_limited_log::RateLimitedLog;
 use tokio::time::Instant;
 
 use super::progress::{ConnectionProgress, PartialRequest};
-use super::requests::{MemoryRequest, required_memory};
+use super::requests::MemoryRequest;
 use super::transport::Transport;
 use super::{BUFFER_RELEASE_TIMEOUT, Connection};
 use crate::close_reason::CloseReason;
 use crate::request_handler::ApiRequestHandler;
 
+static MEMORY_HOLDERS: RateLimitedLog =
+    RateLimitedLog::new("slow clients that hold memory which others wait for");
+
 impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {
     fn progress(&self) -> ConnectionProgress {
-        let memory = &self.listener.memory;
-        let frame = self.next_frame().ok().flatten();
-        let with_memory = frame.filter(|_| matches!(self.memory, MemoryRequest::Granted(_)));
         let has_requests = !self.pipelined.is_empty()
             || self.deferred.is_some()
             || self.serial.is_some()
@@ -28,8 +29,10 @@ impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {
                 last_received: self.last_activity,
                 received: self.received.len(),
             }),
-            request_memory_contended: with_memory
-                .map(|frame| memory.is_contended(required_memory(frame.api_key, frame.len))),
+            request_memory_contended: match &self.memory {
+                MemoryRequest::Granted(held) => Some(self.listener.memory.is_contended(held)),
+                MemoryRequest::None | MemoryRequest::Waiting(_) => None,
+            },
             unread_since: self.unread_since,
             response_memory_contended: self
                 .unsent
@@ -37,6 +40,22 @@ impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {
                 .then(|| self.unsent.is_contended()),
             idle_since: (!has_requests && self.unread_since.is_none())
                 .then_some(self.last_activity),
+        }
+    }
+
+    /// Names the client, once, if it is the reason that others wait.
+    fn report_held_memory(&mut self, progress: &ConnectionProgress, now: Instant) {
+        if let Some(cause) = progress.delays_others(&self.listener.limits, now)
+            && !std::mem::replace(&mut self.is_reported, true)
+            && let Some(line) = MEMORY_HOLDERS.line()
+        {
+            tracing::warn!(
+                peer = %self.session.peer,
+                principal = %self.session.principal,
+                client_id = self.client_id.as_str(),
+                left_out = line.left_out(),
+                "{cause}"
+            );
         }
     }
 
@@ -48,7 +67,9 @@ impl<H: ApiRequestHandler, T: Transport> Connection<H, T> {
     pub(super) fn poll_timeouts(&mut self, cx: &mut Context<'_>) -> Poll<CloseReason> {
         loop {
             let now = Instant::now();
-            let next_check = match self.progress().check(&self.listener.limits, now) {
+            let progress = self.progress();
+            self.report_held_memory(&progress, now);
+            let next_check = match progress.check(&self.listener.limits, now) {
                 Ok(next_check) => next_check,
                 Err(reason) => return Poll::Ready(reason),
             };

@@ -10,6 +10,11 @@ pub(crate) trait Transport: AsyncRead + AsyncWrite + Unpin {
     fn socket(&self) -> Option<&TcpStream> {
         None
     }
+
+    /// The socket that the bytes reach in the end, changed or not.
+    fn underlying_socket(&self) -> Option<&TcpStream> {
+        self.socket()
+    }
 }
 
 impl Transport for TcpStream {
@@ -18,7 +23,11 @@ impl Transport for TcpStream {
     }
 }
 
-impl Transport for Box<TlsStream> {}
+impl Transport for Box<TlsStream> {
+    fn underlying_socket(&self) -> Option<&TcpStream> {
+        Some(self.get_ref().0.get_ref())
+    }
+}
 
 impl Transport for tokio::io::DuplexStream {}
 

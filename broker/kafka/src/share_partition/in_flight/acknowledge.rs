@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chronik_coordinator::share_state::RecordState;
+use chronik_coordinator::share_state::{ArchiveCause, RecordState};
 
 use super::{DeliveryLimits, InFlightRecords, Transition};
 use crate::share_partition::ShareError;
@@ -71,8 +71,9 @@ impl InFlightRecords {
         for it in acknowledgements {
             self.update(it.first_offset, it.last_offset, |batch| match it.kind {
                 AcknowledgeType::Accept => batch.transition = end_as(RecordState::Acknowledged),
-                AcknowledgeType::Gap | AcknowledgeType::Reject => {
-                    batch.transition = end_as(RecordState::Archived);
+                AcknowledgeType::Gap => batch.transition = end_as(RecordState::Archived),
+                AcknowledgeType::Reject => {
+                    batch.transition = end_as(limits.given_up(ArchiveCause::Rejected));
                 }
                 AcknowledgeType::Release => batch.release(limits),
                 AcknowledgeType::Renew => {

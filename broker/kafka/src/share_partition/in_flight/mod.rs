@@ -4,9 +4,13 @@
 //! Acquiring a record takes effect at once and is not stored. Every other change is a *transition*:
 //! it is queued, written to the share coordinator, and only then takes effect. If the write fails,
 //! the transition is undone. Meanwhile nothing else can happen to the record.
+//!
+//! A group with a dead-letter queue gives up a record in two transitions: to `Archiving`, and to
+//! `Archived` once the dead-letter topic has it (rule dead-letters).
 
 mod acknowledge;
 mod acquire;
+mod archiving;
 #[cfg(test)]
 mod tests;
 
@@ -15,12 +19,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::ids::Offset;
-use chronik_coordinator::share_state::{RecordState, ShareState, StateBatch};
+use chronik_coordinator::share_state::{ArchiveCause, RecordState, ShareState, StateBatch};
 #[cfg(any(test, feature = "testing"))]
 use chronik_core::planted_bugs::{PlantedBug, is_planted};
 
 pub use self::acknowledge::{AcknowledgeType, Acknowledgement};
 pub use self::acquire::{AcquireMode, AcquireRequest, Acquisition, LogBatch};
+pub(super) use self::archiving::ArchivingRecords;
 
 /// The settings of a share group that limit deliveries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,6 +36,18 @@ pub struct DeliveryLimits {
     /// No new batch is acquired that begins this many offsets after the start offset, or more.
     pub in_flight_records: i64,
     pub may_renew: bool,
+    pub has_dead_letter_queue: bool,
+}
+
+impl DeliveryLimits {
+    /// The next state of a record that the group gives up.
+    fn given_up(&self, cause: ArchiveCause) -> RecordState {
+        if self.has_dead_letter_queue {
+            RecordState::Archiving(cause)
+        } else {
+            RecordState::Archived
+        }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -81,7 +98,7 @@ impl InFlightBatch {
 
     fn release(&mut self, limits: &DeliveryLimits) {
         let next = if self.delivery_count >= limits.delivery_count {
-            RecordState::Archived
+            limits.given_up(ArchiveCause::DeliveryLimit)
         } else {
             RecordState::Available
         };
@@ -250,6 +267,9 @@ impl InFlightRecords {
                 if is_committed {
                     batch.state = next;
                     batch.lock = None;
+                } else if batch.state.is_archiving() {
+                    // Its dead letter can't be undone, and is not to be written again.
+                    batch.transition = Some(Transition::Queued(next));
                 }
             }
         }

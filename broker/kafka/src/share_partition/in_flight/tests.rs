@@ -14,6 +14,7 @@ const LIMITS: DeliveryLimits = DeliveryLimits {
     delivery_count: 5,
     in_flight_records: 20,
     may_renew: true,
+    has_dead_letter_queue: false,
 };
 
 /// A leader with its log and its share coordinator.
@@ -22,6 +23,7 @@ struct Leader {
     records: InFlightRecords,
     stored: ShareState,
     now: Duration,
+    limits: DeliveryLimits,
 }
 
 impl Leader {
@@ -41,6 +43,7 @@ impl Leader {
             records: InFlightRecords::load(0, &[]),
             stored: ShareState::starting_at(Some(Offset::new(0))),
             now: Duration::ZERO,
+            limits: LIMITS,
         }
     }
 
@@ -55,14 +58,14 @@ impl Leader {
         let mut got = Acquisition::default();
         let mut next = 0;
         while !got.is_complete
-            && let Some(from) = self.records.next_fetch_offset(next, &LIMITS)
+            && let Some(from) = self.records.next_fetch_offset(next, &self.limits)
         {
             let rest = self.log.iter().filter(|batch| batch.last_offset >= from);
             let read: Vec<_> = rest.take(2).copied().collect();
             let Some(last) = read.last() else { break };
             next = last.last_offset + 1;
             self.records
-                .acquire(from, &read, &request, &LIMITS, self.now, &mut got);
+                .acquire(from, &read, &request, &self.limits, self.now, &mut got);
         }
         got.ranges
             .iter()
@@ -84,7 +87,7 @@ impl Leader {
             })
             .collect();
         self.records
-            .acknowledge(member, &acknowledgements, &LIMITS, self.now)
+            .acknowledge(member, &acknowledgements, &self.limits, self.now)
     }
 
     fn write(&mut self) {
@@ -96,7 +99,7 @@ impl Leader {
 
     fn pass(&mut self, seconds: u64) -> i64 {
         self.now += Duration::from_secs(seconds);
-        self.records.expire_locks(self.now, &LIMITS)
+        self.records.expire_locks(self.now, &self.limits)
     }
 
     fn reloaded(&self) -> InFlightRecords {
@@ -189,6 +192,35 @@ fn a_record_that_crashes_its_consumers_is_archived_alone() {
     assert_eq!(leader.stored, ShareState::starting_at(Some(Offset::new(8))));
 }
 
+#[test]
+fn records_that_wait_for_their_dead_letters_stay_in_flight() {
+    let mut leader = Leader::new(&[(0, 20, true); 2]);
+    leader.limits.has_dead_letter_queue = true;
+    leader.fetch("a", BatchOptimized, 20);
+    let acknowledgements = [
+        (0, 1, Reject),
+        (2, 2, AcknowledgeType::Gap),
+        (3, 19, Accept),
+    ];
+    assert_eq!(leader.acknowledge("a", &acknowledgements), Ok(true));
+    assert_eq!(leader.records.archiving(9), [], "it is not stored yet");
+    leader.write();
+    let waiting = leader.records.archiving(9);
+    let rejected = ArchivingRecords {
+        first_offset: 0,
+        last_offset: 1,
+        delivery_count: 1,
+        cause: ArchiveCause::Rejected,
+    };
+    assert_eq!(waiting, [rejected]);
+    assert_eq!(leader.reloaded().archiving(9), [rejected]);
+    assert_eq!(leader.fetch("a", RecordLimit, 9), []);
+    assert_eq!(leader.records.lag(40), 22);
+    leader.records.archive(&waiting, 1);
+    leader.write();
+    assert_eq!(leader.fetch("a", RecordLimit, 9), [(20, 20, 1)]);
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum WriteOutcome {
     Committed,
@@ -206,6 +238,10 @@ enum Step {
     Pass(u64),
     StartWrite,
     FinishWrite(WriteOutcome),
+    /// The most records.
+    StartDeadLetters(i64),
+    /// How many of them fit into the batch.
+    FinishDeadLetters(usize, WriteOutcome),
     Failover,
 }
 
@@ -223,6 +259,9 @@ fn any_step() -> impl Strategy<Value = Step> {
         3 => (1..35_u64).prop_map(Step::Pass),
         8 => Just(Step::StartWrite),
         8 => select(vec![Committed, Committed, Committed, Lost, Late]).prop_map(Step::FinishWrite),
+        4 => (1..9_i64).prop_map(Step::StartDeadLetters),
+        4 => (1..9_usize, select(vec![Committed, Committed, Lost, Late]))
+            .prop_map(|(count, outcome)| Step::FinishDeadLetters(count, outcome)),
         1 => Just(Step::Failover),
     ]
 }
@@ -239,6 +278,18 @@ struct Model {
     confirmed: BTreeSet<i64>,
     /// A member tried to accept or reject them, or they had their last delivery.
     may_be_done: BTreeSet<i64>,
+    /// A member tried to accept them.
+    may_be_accepted: BTreeSet<i64>,
+    /// Offsets whose ACCEPT was confirmed to a member.
+    accepted: BTreeSet<i64>,
+    /// Each offset, cause and delivery count with which the group may have given up a record.
+    may_be_given_up: BTreeSet<(i64, ArchiveCause, i16)>,
+    deliveries: BTreeMap<i64, i16>,
+    /// What is being written to the dead-letter topic.
+    sending: Vec<ArchivingRecords>,
+    dead_letters: BTreeSet<i64>,
+    /// Those of them that this leader knows to be written.
+    known_dead_letters: BTreeSet<i64>,
 }
 
 impl Model {
@@ -251,7 +302,7 @@ impl Model {
                 }
             }
             Step::Disconnect(member) => {
-                leader.records.release_member(member, &LIMITS);
+                leader.records.release_member(member, &leader.limits);
                 let locks = self.held.values_mut().filter(|lock| lock.0 == member);
                 locks.for_each(|lock| lock.1 = Duration::ZERO);
             }
@@ -265,7 +316,16 @@ impl Model {
                 assert_eq!(self.queued, [], "an acknowledgement is never written");
             }
             Step::FinishWrite(outcome) => self.finish_write(leader, outcome),
+            Step::StartDeadLetters(most) if self.sending.is_empty() => {
+                self.sending = leader.records.archiving(most);
+            }
+            Step::StartDeadLetters(_) => {}
+            Step::FinishDeadLetters(count, outcome) => {
+                self.finish_dead_letters(leader, count, outcome);
+            }
             Step::Failover => {
+                self.finish_dead_letters(leader, 1, WriteOutcome::Late);
+                self.known_dead_letters.clear();
                 self.finish_write(leader, WriteOutcome::Late);
                 for change in self.late.drain(..) {
                     leader.stored.merge(&change);
@@ -286,6 +346,8 @@ impl Model {
                 count += 1;
                 assert!(deliverable.contains(&offset), "{offset} is no record");
                 assert!(!self.confirmed.contains(&offset), "{offset} came again");
+                assert!(!self.dead_letters.contains(&offset), "{offset} is dead");
+                self.deliveries.insert(offset, deliveries);
                 let lock = self
                     .held
                     .insert(offset, (member, leader.now + LIMITS.lock_duration));
@@ -295,6 +357,8 @@ impl Model {
                 );
                 if deliveries == LIMITS.delivery_count {
                     self.may_be_done.insert(offset);
+                    let cause = ArchiveCause::DeliveryLimit;
+                    self.may_be_given_up.insert((offset, cause, deliveries));
                 }
             }
         }
@@ -332,6 +396,12 @@ impl Model {
                 continue;
             }
             self.queued.push((offset, kind));
+            if kind == Accept {
+                self.may_be_accepted.insert(offset);
+            } else if kind == Reject {
+                let (cause, deliveries) = (ArchiveCause::Rejected, self.deliveries[&offset]);
+                self.may_be_given_up.insert((offset, cause, deliveries));
+            }
             if kind != Release {
                 self.may_be_done.insert(offset);
             }
@@ -354,11 +424,54 @@ impl Model {
                     if kind != Release {
                         self.confirmed.insert(offset);
                     }
+                    if kind == Accept {
+                        self.accepted.insert(offset);
+                    }
                 }
             }
             WriteOutcome::Lost => {}
             WriteOutcome::Late => self.late.push(change),
         }
+    }
+
+    fn finish_dead_letters(&mut self, leader: &mut Leader, count: usize, outcome: WriteOutcome) {
+        let sent = std::mem::take(&mut self.sending);
+        let letters = (sent.iter())
+            .flat_map(|it| (it.first_offset..=it.last_offset).map(move |offset| (offset, it)));
+        let mut end_offset = 0;
+        for (offset, it) in letters.take(count) {
+            let letter = (offset, it.cause, it.delivery_count);
+            assert!(
+                self.may_be_given_up.contains(&letter),
+                "{letter:?} is untrue"
+            );
+            assert!(!self.accepted.contains(&offset), "{offset} was accepted");
+            assert!(
+                !self.known_dead_letters.contains(&offset),
+                "{offset} is sent again"
+            );
+            if outcome != WriteOutcome::Lost {
+                self.dead_letters.insert(offset);
+            }
+            if outcome == WriteOutcome::Committed {
+                self.known_dead_letters.insert(offset);
+                end_offset = offset + 1;
+            }
+        }
+        leader.records.archive(&sent, end_offset);
+    }
+
+    /// Lost records: finished, but neither processed nor dead-lettered.
+    fn lost(&self, leader: &Leader) -> BTreeSet<i64> {
+        let stored = &leader.stored;
+        let mut lost = deliverable_offsets(leader);
+        lost.retain(|offset| {
+            let mut done = stored.batches.iter().filter(|it| it.state.is_terminal());
+            let is_done = Some(Offset::new(*offset)) < stored.start_offset
+                || done.any(|it| (it.first_offset..=it.last_offset).contains(offset));
+            is_done && !self.may_be_accepted.contains(offset) && !self.dead_letters.contains(offset)
+        });
+        lost
     }
 }
 
@@ -396,18 +509,27 @@ proptest! {
             (prop::sample::select(vec![0, 0, 0, 2, 50]), 1..8_i64, prop::bool::weighted(0.8)),
             1..16,
         ),
-        steps in prop::collection::vec(any_step(), 0..200),
+        steps in prop::collection::vec(any_step(), 0..250),
+        has_dead_letter_queue in any::<bool>(),
     ) {
         let (mut leader, mut model) = (Leader::new(&log), Model::default());
+        leader.limits.has_dead_letter_queue = has_dead_letter_queue;
         for step in steps {
             model.step(&mut leader, step);
             prop_assert_eq!(&durable_state(&leader.records), &leader.stored);
+            if has_dead_letter_queue {
+                prop_assert_eq!(model.lost(&leader), BTreeSet::new());
+            }
+            // The last batch in flight may reach beyond the limit.
+            prop_assert!(leader.records.archiving_count() < LIMITS.in_flight_records + 8);
         }
         // The faults end, and a new member accepts everything.
         model.finish_write(&mut leader, WriteOutcome::Committed);
         leader.pass(30);
         let end = leader.log.last().map(|batch| Offset::new(batch.last_offset + 1));
         for _ in 0..200 {
+            model.step(&mut leader, Step::StartDeadLetters(99));
+            model.finish_dead_letters(&mut leader, 99, WriteOutcome::Committed);
             model.step(&mut leader, Step::StartWrite);
             model.finish_write(&mut leader, WriteOutcome::Committed);
             if leader.stored.start_offset == end {
@@ -420,6 +542,11 @@ proptest! {
             }
         }
         prop_assert_eq!(&leader.stored, &ShareState::starting_at(end));
+        if has_dead_letter_queue {
+            prop_assert_eq!(model.lost(&leader), BTreeSet::new());
+        } else {
+            prop_assert_eq!(&model.dead_letters, &BTreeSet::new());
+        }
         prop_assert_eq!(model.may_be_done, deliverable_offsets(&leader));
     }
 }

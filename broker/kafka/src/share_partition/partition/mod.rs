@@ -1,6 +1,8 @@
 //! A partition as one share group sees it, during one leadership of this node. Requests change its
 //! in-flight records under a lock. Its `task` loads and stores them, and lets locks expire.
+//! Beside it, `archiving` writes its dead letters.
 
+mod archiving;
 mod task;
 
 use std::sync::{Arc, Weak};
@@ -17,6 +19,7 @@ use chronik_remote::read::RemoteReader;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
+use super::dead_letters::DeadLetterWriter;
 use super::in_flight::InFlightRecords;
 use super::{
     Acknowledgement, AcquireRequest, Acquisition, LogBatch, ShareCounters, ShareError,
@@ -28,6 +31,7 @@ pub(super) struct PartitionContext {
     pub coordinator: Arc<ShareCoordinator>,
     pub clock: Arc<dyn Clock>,
     pub remote: Option<Arc<RemoteReader>>,
+    pub dead_letters: DeadLetterWriter,
     pub counters: Mutex<ShareCounters>,
 }
 
@@ -38,6 +42,7 @@ pub struct SharePartition {
     leader_epoch: LeaderEpoch,
     state: Mutex<PartitionState>,
     wake_task: Notify,
+    wake_archiving: Notify,
     /// Held from the choice of an offset until its records are acquired, so that members do not
     /// read the same records and acquire none. Has the average bytes of a record in the last read.
     pub fetch_lock: tokio::sync::Mutex<Option<usize>>,
@@ -103,6 +108,7 @@ impl SharePartition {
                 last_used: context.clock.monotonic(),
             }),
             wake_task: Notify::new(),
+            wake_archiving: Notify::new(),
             fetch_lock: tokio::sync::Mutex::default(),
         })
     }
@@ -240,6 +246,7 @@ impl SharePartition {
             partition: self.replica.index().get(),
             lag: state.records.lag(high_watermark),
             acquired: state.records.acquired_count(),
+            archiving: state.records.archiving_count(),
         })
     }
 }

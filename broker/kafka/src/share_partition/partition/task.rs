@@ -48,11 +48,19 @@ impl PartitionState {
 impl SharePartition {
     /// Runs until the share partition is fenced or idle, or this node's leadership has ended.
     pub(in crate::share_partition) async fn run(&self) {
-        loop {
-            if let Err(error) = self.step().await {
-                return self.state.lock().close(error);
+        let steps = async {
+            loop {
+                if let Err(error) = self.step().await {
+                    return error;
+                }
             }
-        }
+        };
+        let error = tokio::select! {
+            biased;
+            error = steps => error,
+            error = self.write_dead_letters() => error,
+        };
+        self.state.lock().close(error);
     }
 
     async fn step(&self) -> Result<(), ShareError> {
@@ -106,12 +114,16 @@ impl SharePartition {
                 std::mem::take(&mut state.queued_replies),
             )
         };
+        let has_archiving = change.batches.iter().any(|it| it.state.is_archiving());
         let is_committed = self.store(state_epoch, change).await?;
         let mut state = self.state.lock();
         let before = state.records.next_fetch_offset(0, &state.options.limits);
         state.records.finish_write(is_committed);
         if state.records.next_fetch_offset(0, &state.options.limits) != before {
             state.wake_fetches();
+        }
+        if has_archiving {
+            self.wake_archiving.notify_one();
         }
         for reply in replies {
             respond(
@@ -180,6 +192,7 @@ impl SharePartition {
             state.records = records;
             state.queued_replies.clear();
             self.wake_task.notify_one();
+            self.wake_archiving.notify_one();
         }
         state.end_read(Phase::Active);
         state.wake_fetches();

@@ -56,7 +56,7 @@ async fn mirror_rule_12_only_the_mirror_creates_the_names_that_it_includes() {
     });
     let response = metadata::handle(&broker.context::<MetadataRequest>(9), request).await;
     assert_eq!(
-        response.topics[0].error_code,
+        response.decoded().topics[0].error_code,
         ErrorCode::UnknownTopicOrPartition.code()
     );
     assert!(broker.node.plane.image().topic("t2").is_none());
@@ -190,6 +190,7 @@ async fn a_mirror_topic_names_its_mirror_until_it_is_taken_over() {
         let context = broker.context::<DescribeConfigsRequest>(4);
         describe_configs::handle(&context, request)
             .await
+            .decoded()
             .results
             .remove(0)
             .configs

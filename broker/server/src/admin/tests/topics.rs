@@ -271,3 +271,75 @@ async fn mirror_rule_12_requests_about_a_topic_of_a_mirror_wait_for_promotion() 
     assert!(apply(&cluster, named("later")).await.unwrap().created);
     assert!(delete(&cluster, "t", None, None).await.unwrap());
 }
+
+async fn set_for_all(cluster: &Cluster, name: &str, value: &str) -> Result<(), Status> {
+    let request = SetConfigsRequest {
+        values: [(name.to_owned(), value.to_owned())].into(),
+        ..Default::default()
+    };
+    let response = cluster.service().set_configs(Request::new(request)).await;
+    response.map(drop)
+}
+
+#[track_caller]
+fn assert_violates(status: &Status, reason: &str) {
+    let has = |text| status.message().contains(text);
+    assert_eq!(status.code(), Code::FailedPrecondition, "{status}");
+    assert!(has("POLICY_VIOLATION") && has(reason), "{status}");
+}
+
+#[tokio::test]
+async fn a_request_that_breaks_a_rule_for_topics_changes_nothing() {
+    let cluster = Cluster::of(3).await;
+    for (rule, value) in [
+        ("min.replicas", "2"),
+        ("max.partitions", "3"),
+        ("min.retention.ms", "10"),
+    ] {
+        let name = format!("chronik.topic.rules.{rule}");
+        set_for_all(&cluster, &name, value).await.unwrap();
+    }
+    let lowered = set_for_all(&cluster, "log.retention.ms", "9").await;
+    let refused = lowered.unwrap_err();
+    assert_eq!(refused.code(), Code::InvalidArgument);
+    assert!(refused.message().contains("rules.min.retention.ms"));
+    // First the topic is new, and then it exists.
+    for _ in 0..2 {
+        let index = cluster.image().index();
+        for (request, rule) in [
+            (topic(3, 1, &[("segment.ms", "5")]), "rules.min.replicas"),
+            (topic(4, 2, &[("segment.ms", "5")]), "rules.max.partitions"),
+            (
+                topic(3, 3, &[("retention.ms", "9")]),
+                "rules.min.retention.ms",
+            ),
+        ] {
+            assert_violates(&apply(&cluster, request).await.unwrap_err(), rule);
+        }
+        assert_eq!(cluster.image().index(), index);
+        apply(&cluster, topic(2, 2, &[])).await.unwrap();
+    }
+    assert!(
+        cluster
+            .reassign(0, &[1])
+            .await
+            .contains("rules.min.replicas")
+    );
+
+    set_for_all(&cluster, "chronik.topic.rules.max.partitions", "1")
+        .await
+        .unwrap();
+    let older = topic(2, 2, &[("segment.ms", "5")]);
+    assert!(apply(&cluster, older).await.unwrap().changed);
+}
+
+#[tokio::test]
+async fn a_protected_topic_is_not_deleted() {
+    let cluster = Cluster::of(1).await;
+    let protected = |value| topic(1, 1, &[("chronik.deletion.protection", value)]);
+    apply(&cluster, protected("true")).await.unwrap();
+    let refused = delete(&cluster, "t", None, None).await;
+    assert_violates(&refused.unwrap_err(), "is protected against deletion");
+    apply(&cluster, protected("false")).await.unwrap();
+    assert!(delete(&cluster, "t", None, None).await.unwrap());
+}

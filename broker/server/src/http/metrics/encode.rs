@@ -45,6 +45,19 @@ pub(super) fn encode_by_reason(
     Ok(())
 }
 
+/// Encodes a counter with a value for each set of labels.
+pub(super) fn encode_counter_family<L: EncodeLabelSet>(
+    encoder: &mut DescriptorEncoder<'_>,
+    (name, help): NameAndHelp<'_>,
+    values: impl Iterator<Item = (L, f64)>,
+) -> fmt::Result {
+    let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
+    for (labels, value) in values {
+        ConstCounter::new(value).encode(metric.encode_family(&labels)?)?;
+    }
+    Ok(())
+}
+
 /// Encodes a gauge with a value for each set of labels.
 pub(super) fn encode_gauge_family<L: EncodeLabelSet>(
     encoder: &mut DescriptorEncoder<'_>,

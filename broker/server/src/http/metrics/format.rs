@@ -37,6 +37,13 @@ impl ExpositionFormat {
     }
 }
 
+/// Whether an `Accept-Encoding` header allows gzip, and does not prefer a page without compression.
+pub fn accepts_gzip(accept_encoding: &str) -> bool {
+    let quality = |coding| quality_of(accept_encoding, coding);
+    let gzip = quality("gzip").or_else(|| quality("*")).unwrap_or(0.0);
+    gzip > 0.0 && gzip >= quality("identity").unwrap_or(0.0)
+}
+
 /// Returns the quality value `q` of a media range in an `Accept` header, or `None` if the header
 /// does not contain the range. If it occurs several times, the highest value applies.
 fn quality_of(accept: &str, media_range: &str) -> Option<f32> {
@@ -100,6 +107,16 @@ mod tests {
             ),
         ] {
             assert_eq!(ExpositionFormat::negotiate(accept), format, "{accept}");
+        }
+    }
+
+    #[test]
+    fn a_page_is_compressed_only_if_the_client_accepts_that() {
+        for header in ["gzip", "br, GZIP ;q=0.5", "*", "gzip, identity;q=0.5"] {
+            assert!(accepts_gzip(header), "{header}");
+        }
+        for header in ["", "br", "gzip;q=0, *", "gzip;q=0.5, identity", "gzip;q=x"] {
+            assert!(!accepts_gzip(header), "{header}");
         }
     }
 

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use arc_swap::ArcSwap;
 use chronik_coordinator::group::GroupType;
 use chronik_coordinator::group::metrics::{
     GroupMetrics, OffsetMetrics, PartitionOffset, TopicOffsets,
@@ -14,9 +13,26 @@ use chronik_kafka::Broker;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet};
 
-use super::encode::{encode_counter, encode_gauge, encode_gauge_family};
-use super::series_encoder::{MAX_SERIES, SeriesEncoder};
+use super::encode::{NameAndHelp, encode_counter, encode_gauge, encode_gauge_family};
+use super::series_encoder::{Detail, MAX_SERIES, SeriesEncoder};
 use crate::latest_offsets::LatestOffsets;
+
+const OFFSET: NameAndHelp<'_> = (
+    "kafka_consumergroup_current_offset",
+    "Committed offset of a consumer group",
+);
+const LAG: NameAndHelp<'_> = (
+    "kafka_consumergroup_lag",
+    "Records between the committed offset of a consumer group and the high watermark",
+);
+const OFFSET_SUM: NameAndHelp<'_> = (
+    "kafka_consumergroup_current_offset_sum",
+    "Sum of the committed offsets of a consumer group for all partitions of a topic",
+);
+const LAG_SUM: NameAndHelp<'_> = (
+    "kafka_consumergroup_lag_sum",
+    "Sum of the lag of a consumer group for all partitions of a topic",
+);
 
 /// The groups that this node coordinates, and their offsets.
 #[derive(Debug, Default)]
@@ -25,27 +41,26 @@ pub(super) struct CoordinatedGroups {
     offsets: OffsetMetrics,
 }
 
-/// The groups as they were at the current request.
-pub(super) type LatestGroups = Arc<ArcSwap<CoordinatedGroups>>;
-
 impl CoordinatedGroups {
-    pub(super) async fn describe(broker: &Broker, latest_offsets: &LatestOffsets) -> Self {
+    pub(super) async fn describe(
+        broker: &Broker,
+        latest_offsets: &LatestOffsets,
+        detail: Detail,
+    ) -> Self {
         let metrics = broker.groups.metrics().await;
         let latest_offsets = latest_offsets.list(broker, metrics.consumed()).await;
         let query = metrics.offsets_query(MAX_SERIES, latest_offsets);
+        let query = match detail {
+            Detail::Partition => query,
+            Detail::Topic => query.without_partitions(),
+        };
         let offsets = broker.groups.offset_metrics(query).await;
         Self { metrics, offsets }
     }
 }
 
 #[derive(Debug)]
-pub(super) struct GroupsCollector(LatestGroups);
-
-impl GroupsCollector {
-    pub(super) fn new(groups: &LatestGroups) -> Self {
-        Self(Arc::clone(groups))
-    }
-}
+pub(super) struct GroupsCollector(pub(super) Arc<CoordinatedGroups>);
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct StateLabels {
@@ -77,8 +92,7 @@ struct GroupPartitionLabels {
 
 impl Collector for GroupsCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let groups = self.0.load();
-        let metrics = &groups.metrics;
+        let metrics = &self.0.metrics;
         let encoder = &mut encoder;
         encode_group_counts(metrics, encoder)?;
         let members: u64 = metrics.groups.iter().map(|group| group.members).sum();
@@ -163,8 +177,11 @@ pub(super) fn encode_groups(
         members,
     )?;
     encoder.add_omitted(groups.offsets.omitted_series);
-    encode_partitions(groups, encoder)?;
-    encode_sums(groups, encoder)
+    match encoder.detail() {
+        Detail::Partition => encode_partitions(groups, encoder)?,
+        Detail::Topic => encode_sums(groups, [OFFSET, LAG], encoder)?,
+    }
+    encode_sums(groups, [OFFSET_SUM, LAG_SUM], encoder)
 }
 
 fn encode_partitions(groups: &CoordinatedGroups, encoder: &mut SeriesEncoder<'_>) -> fmt::Result {
@@ -175,40 +192,29 @@ fn encode_partitions(groups: &CoordinatedGroups, encoder: &mut SeriesEncoder<'_>
         partition: offset.partition,
     };
     encoder.encode_gauges(
-        (
-            "kafka_consumergroup_current_offset",
-            "Committed offset of a consumer group",
-        ),
+        OFFSET,
         offsets().map(|offset| (labels(offset), offset.committed as f64)),
     )?;
     encoder.encode_gauges(
-        (
-            "kafka_consumergroup_lag",
-            "Records between the committed offset of a consumer group and the high watermark",
-        ),
+        LAG,
         offsets().filter_map(|offset| Some((labels(offset), offset.lag?))),
     )
 }
 
 /// Encodes the sums over the partitions of each topic.
-fn encode_sums(groups: &CoordinatedGroups, encoder: &mut SeriesEncoder<'_>) -> fmt::Result {
+fn encode_sums(
+    groups: &CoordinatedGroups,
+    [offset, lag]: [NameAndHelp<'_>; 2],
+    encoder: &mut SeriesEncoder<'_>,
+) -> fmt::Result {
     let topics = || groups.offsets.topics.iter();
     let labels = |sums: &TopicOffsets| GroupTopicLabels {
         consumergroup: Arc::clone(&sums.group),
         topic: Arc::clone(&sums.topic),
     };
+    encoder.encode_gauges(offset, topics().map(|sums| (labels(sums), sums.committed)))?;
     encoder.encode_gauges(
-        (
-            "kafka_consumergroup_current_offset_sum",
-            "Sum of the committed offsets of a consumer group for all partitions of a topic",
-        ),
-        topics().map(|sums| (labels(sums), sums.committed)),
-    )?;
-    encoder.encode_gauges(
-        (
-            "kafka_consumergroup_lag_sum",
-            "Sum of the lag of a consumer group for all partitions of a topic",
-        ),
+        lag,
         topics().filter_map(|sums| Some((labels(sums), sums.lag?))),
     )
 }

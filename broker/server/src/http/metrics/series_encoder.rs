@@ -1,6 +1,7 @@
 //! Encodes metrics that have a series for each topic, partition or consumer group, and limits their
 //! number. Otherwise a cluster with many of them could overload its Prometheus.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, MetricEncoder, NoLabelSet};
@@ -11,19 +12,58 @@ use super::encode::{NameAndHelp, encode_gauge};
 /// Maximum number of such series of one metric.
 pub(super) const MAX_SERIES: usize = 100_000;
 
+/// What a metric of partitions has a series for. A request chooses it with the parameter `by`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Detail {
+    #[default]
+    Partition,
+    /// The series have no label `partition`, and the sums of their partitions.
+    Topic,
+}
+
+/// Labels that name a partition.
+pub(super) trait PartitionLabelSet: EncodeLabelSet {
+    type OfTopic: EncodeLabelSet + Ord;
+
+    fn without_partition(self) -> Self::OfTopic;
+}
+
 pub(super) struct SeriesEncoder<'a> {
     encoder: DescriptorEncoder<'a>,
+    detail: Detail,
     max_series: usize,
     omitted: usize,
 }
 
 impl<'a> SeriesEncoder<'a> {
-    pub(super) fn new(encoder: DescriptorEncoder<'a>, max_series: usize) -> Self {
+    pub(super) fn new(encoder: DescriptorEncoder<'a>, detail: Detail, max_series: usize) -> Self {
         Self {
             encoder,
+            detail,
             max_series,
             omitted: 0,
         }
+    }
+
+    pub(super) fn detail(&self) -> Detail {
+        self.detail
+    }
+
+    /// Like `encode_gauges`, for values of partitions that can be added up.
+    pub(super) fn encode_partition_gauges<L: PartitionLabelSet>(
+        &mut self,
+        metric: NameAndHelp<'_>,
+        values: impl Iterator<Item = (L, f64)>,
+    ) -> fmt::Result {
+        if self.detail == Detail::Partition {
+            return self.encode_gauges(metric, values);
+        }
+        let mut sums: BTreeMap<L::OfTopic, f64> = BTreeMap::new();
+        for (labels, value) in values {
+            *sums.entry(labels.without_partition()).or_default() += value;
+        }
+        self.encode_gauges(metric, sums.into_iter())
     }
 
     /// Encodes a gauge with a value for each set of labels. If there are too many, the last ones are

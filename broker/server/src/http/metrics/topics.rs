@@ -1,7 +1,7 @@
 //! Metrics of topics and partitions, with the names of kafka_exporter.
 
 use std::fmt;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use chronik_core::log::LogOffsets;
 use chronik_core::metadata::{Image, PartitionRegistration};
@@ -10,12 +10,12 @@ use chronik_kafka::Broker;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet};
 
-use super::groups::{LatestGroups, encode_groups};
-use super::series_encoder::SeriesEncoder;
+use super::groups::{CoordinatedGroups, encode_groups};
+use super::series_encoder::{Detail, PartitionLabelSet, SeriesEncoder};
 use super::share_groups::{encode_share_partitions, encode_share_totals};
 use super::traffic::encode_topic_traffic;
 
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, EncodeLabelSet)]
 pub(super) struct TopicLabels {
     pub(super) topic: Arc<str>,
 }
@@ -24,6 +24,14 @@ pub(super) struct TopicLabels {
 struct PartitionLabels {
     topic: Arc<str>,
     partition: i32,
+}
+
+impl PartitionLabelSet for PartitionLabels {
+    type OfTopic = TopicLabels;
+
+    fn without_partition(self) -> TopicLabels {
+        TopicLabels { topic: self.topic }
+    }
 }
 
 /// A partition that this node reports.
@@ -36,19 +44,10 @@ struct ReportedPartition {
 
 /// Collects everything that has a series for each topic, partition or group.
 pub(super) struct TopicsCollector {
-    broker: Weak<Broker>,
-    groups: LatestGroups,
-    max_series: usize,
-}
-
-impl TopicsCollector {
-    pub(super) fn new(broker: &Arc<Broker>, groups: &LatestGroups, max_series: usize) -> Self {
-        Self {
-            broker: Arc::downgrade(broker),
-            groups: Arc::clone(groups),
-            max_series,
-        }
-    }
+    pub(super) broker: Arc<Broker>,
+    pub(super) groups: Arc<CoordinatedGroups>,
+    pub(super) detail: Detail,
+    pub(super) max_series: usize,
 }
 
 impl fmt::Debug for TopicsCollector {
@@ -59,16 +58,13 @@ impl fmt::Debug for TopicsCollector {
 
 impl Collector for TopicsCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        // The broker is gone only while the node stops.
-        let Some(broker) = self.broker.upgrade() else {
-            return Ok(());
-        };
+        let broker = &self.broker;
         let shares = broker.shares.metrics();
         encode_share_totals(&shares, &mut encoder)?;
-        let mut encoder = SeriesEncoder::new(encoder, self.max_series);
-        encode_partitions(&broker, &mut encoder)?;
+        let mut encoder = SeriesEncoder::new(encoder, self.detail, self.max_series);
+        encode_partitions(broker, &mut encoder)?;
         encode_topic_traffic(&broker.logs.traffic(), &mut encoder)?;
-        encode_groups(&self.groups.load(), &mut encoder)?;
+        encode_groups(&self.groups, &mut encoder)?;
         encode_share_partitions(&shares, &mut encoder)?;
         encoder.finish()
     }
@@ -134,14 +130,14 @@ fn encode_offsets(
             .iter()
             .filter_map(|partition| Some((partition.labels.clone(), partition.offsets?)))
     };
-    encoder.encode_gauges(
+    encoder.encode_partition_gauges(
         (
             "kafka_topic_partition_current_offset",
             "High watermark of the partition",
         ),
         offsets().map(|(labels, offsets)| (labels, offsets.high_watermark.get() as f64)),
     )?;
-    encoder.encode_gauges(
+    encoder.encode_partition_gauges(
         (
             "kafka_topic_partition_oldest_offset",
             "First available offset of the partition",
@@ -182,10 +178,15 @@ fn encode_registrations(
         ),
     ];
     for (name, help, value) in metrics {
+        // A sum of ids means nothing.
+        if name == "leader" && encoder.detail() == Detail::Topic {
+            continue;
+        }
         let values = partitions
             .iter()
             .map(|partition| (partition.labels.clone(), value(&partition.registration)));
-        encoder.encode_gauges((&format!("kafka_topic_partition_{name}"), help), values)?;
+        encoder
+            .encode_partition_gauges((&format!("kafka_topic_partition_{name}"), help), values)?;
     }
     Ok(())
 }
@@ -200,7 +201,7 @@ fn encode_sizes(broker: &Broker, encoder: &mut SeriesEncoder<'_>) -> fmt::Result
     let sizes = replicas
         .iter()
         .map(|replica| (labels(replica), replica.log().size_bytes() as f64));
-    encoder.encode_gauges(
+    encoder.encode_partition_gauges(
         (
             "kafka_log_log_size",
             "Size of the partition's replica on this node in bytes",
@@ -211,7 +212,6 @@ fn encode_sizes(broker: &Broker, encoder: &mut SeriesEncoder<'_>) -> fmt::Result
 
 #[cfg(test)]
 pub(super) mod tests {
-    use arc_swap::ArcSwap;
     use chronik_core::log::TopicCounter;
     use chronik_core::metadata::testing::{Cluster, ids, node};
     use chronik_core::metadata::{Command, MetadataPlane, NewTopic};
@@ -220,7 +220,6 @@ pub(super) mod tests {
     use prometheus_client::registry::Registry;
 
     use super::*;
-    use crate::http::metrics::groups::CoordinatedGroups;
     use crate::http::metrics::series_encoder::MAX_SERIES;
 
     /// Returns the page of a node that coordinates these groups.
@@ -229,8 +228,12 @@ pub(super) mod tests {
         groups: CoordinatedGroups,
         max_series: usize,
     ) -> String {
-        let groups = Arc::new(ArcSwap::from_pointee(groups));
-        let collector = TopicsCollector::new(&broker.broker, &groups, max_series);
+        let collector = TopicsCollector {
+            broker: Arc::clone(&broker.broker),
+            groups: Arc::new(groups),
+            detail: Detail::Partition,
+            max_series,
+        };
         let mut registry = Registry::default();
         registry.register_collector(Box::new(collector));
         let mut page = String::new();

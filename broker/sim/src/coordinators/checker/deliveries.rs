@@ -7,6 +7,8 @@
 //! - A delivery has the records of the log. With `read_committed` it has only committed ones.
 //! - No record is lost: each is accepted or rejected in the end, or has reached the limit.
 //! - The stored start offset never goes back.
+//! - With a dead-letter queue, each record that no member has accepted is copied to it in the end,
+//!   and only records that the group may have given up are (rule dead-letters).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,7 +19,7 @@ use tokio::time::Instant;
 use super::WriteId;
 use super::logs::Logs;
 use crate::coordinators::client::CoordinatorType;
-use crate::coordinators::share::{LOCK_DURATION_MS, ShareGroupPlan};
+use crate::coordinators::share::{DEAD_LETTER_TOPIC, LOCK_DURATION_MS, ShareGroupPlan};
 use crate::network::ProcessId;
 
 /// A partition and an offset.
@@ -42,6 +44,8 @@ struct RecordHistory {
     released_by: BTreeSet<String>,
     /// The acceptances and rejections that were sent, without those that are known to have failed.
     completions: u32,
+    /// Whether an acceptance was sent.
+    may_be_accepted: bool,
     /// When a member learned that one of them has succeeded.
     completed_at: Option<Instant>,
 }
@@ -98,8 +102,10 @@ impl Deliveries {
     }
 
     /// A member accepts or rejects a record.
-    pub(crate) fn record_completion(&mut self, id: RecordId) {
-        self.records.entry(id).or_default().completions += 1;
+    pub(crate) fn record_completion(&mut self, id: RecordId, is_accepted: bool) {
+        let record = self.records.entry(id).or_default();
+        record.completions += 1;
+        record.may_be_accepted |= is_accepted;
     }
 
     /// The member has learned that its completion was stored, or that it had no effect.
@@ -124,6 +130,46 @@ impl Deliveries {
             self.check_delivered(logs, *partition, plan)?;
             self.check_nothing_is_lost(logs, *partition, plan)
         })
+    }
+
+    /// Checks the dead letters of a group that is done with all records of the partitions. Returns
+    /// their number.
+    pub(crate) fn check_dead_letters(
+        &self,
+        logs: &Logs,
+        partitions: &[TopicPartition],
+        plan: ShareGroupPlan,
+    ) -> Result<usize, String> {
+        let letters = logs
+            .of_topic(DEAD_LETTER_TOPIC)
+            .flat_map(|log| &log.entries);
+        // Compaction may have removed an aborted record before it was copied.
+        let copies = letters.filter(|entry| !entry.record.value.is_empty());
+        let copied: BTreeSet<_> = copies.map(|entry| entry.record.write()).collect();
+        let mut may_be_given_up = BTreeSet::new();
+        for partition in partitions {
+            for (id, record) in self.records_of(*partition) {
+                let Some(write) = record.deliveries.iter().find_map(|it| it.write) else {
+                    continue;
+                };
+                let mut counts = record.deliveries.iter().map(|it| it.count);
+                if record.completions > 0 || counts.any(|it| it == plan.delivery_limit) {
+                    may_be_given_up.insert(write);
+                }
+                let mut entries = logs.get(*partition).entries.iter();
+                let is_committed = entries.any(|it| it.record.offset == id.1 && it.is_committed());
+                if is_committed && !record.may_be_accepted && !copied.contains(&write) {
+                    return Err(format!(
+                        "{} was not accepted, and has no dead letter",
+                        name(*id)
+                    ));
+                }
+            }
+        }
+        match copied.difference(&may_be_given_up).next() {
+            Some(write) => Err(format!("{write:?} has a dead letter, but was not given up")),
+            None => Ok(copied.len()),
+        }
     }
 
     fn records_of(

@@ -28,10 +28,11 @@ use super::{STEP_TIMEOUT, Workload};
 use crate::CHECK_INTERVAL;
 use crate::batches::{Record, parse_batches};
 use crate::machine::ServingNode;
-use crate::scenario::one_of;
+use crate::scenario::{CleanupPolicy, TopicPlan, one_of};
 use crate::trace::note;
 
 const SHARE_GROUP: &str = "workers";
+pub(super) const DEAD_LETTER_TOPIC: &str = "dlq.workers";
 const COORDINATOR: Destination<'static> =
     Destination::Coordinator(CoordinatorType::Group, SHARE_GROUP);
 /// The shortest that the settings allow.
@@ -50,6 +51,8 @@ pub(crate) struct ShareGroupPlan {
     updates_per_snapshot: u64,
     /// Whether the run has the fault sequence that aims at share groups.
     pub(super) has_own_faults: bool,
+    /// `None` if the group has no dead-letter topic.
+    dead_letter_partitions: Option<usize>,
 }
 
 impl ShareGroupPlan {
@@ -63,6 +66,7 @@ impl ShareGroupPlan {
             starts_at_earliest: rng.random_bool(0.75),
             updates_per_snapshot: one_of(rng, [0, 3, 10, 500]),
             has_own_faults: rng.random_ratio(1, 3),
+            dead_letter_partitions: (seed % (2 * SEED_INTERVAL) == 1).then(|| one_of(rng, [1, 2])),
         })
     }
 
@@ -132,13 +136,40 @@ impl Workload {
         };
         let reset = ["latest", "earliest"][usize::from(plan.starts_at_earliest)];
         let isolation = ["read_uncommitted", "read_committed"][usize::from(plan.read_committed)];
-        let changes = [
+        let mut settings = vec![
             ("share.auto.offset.reset", reset),
             ("share.isolation.level", isolation),
         ];
+        if let Some(partitions) = self.dead_letter_partitions() {
+            let topic = TopicPlan {
+                name: DEAD_LETTER_TOPIC.to_owned(),
+                partitions,
+                replicas: 3,
+                cleanup: CleanupPolicy::Never,
+                segment_ms: None,
+            };
+            self.cluster.create_topic(&topic).await;
+            let enable = [("errors.deadletterqueue.group.enable", "true")];
+            self.set_configs(ConfigResource::Topic(DEAD_LETTER_TOPIC.into()), &enable)
+                .await;
+            settings.push(("errors.deadletterqueue.topic.name", DEAD_LETTER_TOPIC));
+            settings.push(("errors.deadletterqueue.copy.record.enable", "true"));
+        }
+        self.set_configs(ConfigResource::Group(SHARE_GROUP.into()), &settings)
+            .await;
+    }
+
+    /// `None` also if files are damaged, because that may lose committed dead letters.
+    fn dead_letter_partitions(&self) -> Option<usize> {
+        let planned = self.plan.share_group?.dead_letter_partitions;
+        planned.filter(|_| self.cluster.env.scenario.damage.is_none())
+    }
+
+    async fn set_configs(&self, resource: ConfigResource, settings: &[(&str, &str)]) {
+        let change = |&(name, value): &(&str, &str)| (name.to_owned(), Some(value.to_owned()));
         let command = || Command::SetConfigs {
-            resource: ConfigResource::Group(SHARE_GROUP.into()),
-            changes: Vec::from(changes.map(|(name, it)| (name.to_owned(), Some(it.to_owned())))),
+            resource: resource.clone(),
+            changes: settings.iter().map(change).collect(),
         };
         while self.cluster.propose(command()).await.is_none() {
             sleep(CHECK_INTERVAL).await;
@@ -240,6 +271,12 @@ impl Workload {
         }
         self.wait_for_transactions().await?;
         let history = self.history.lock();
-        history.deliveries.check(&history.logs, &partitions, plan)
+        let (deliveries, logs) = (&history.deliveries, &history.logs);
+        deliveries.check(logs, &partitions, plan)?;
+        if self.dead_letter_partitions().is_some() {
+            let count = deliveries.check_dead_letters(logs, &partitions, plan)?;
+            self.cluster.env.trace.count("dead letters", count as u64);
+        }
+        Ok(())
     }
 }

@@ -163,7 +163,8 @@ impl Session {
             let deliveries = &mut client.workload.history.lock().deliveries;
             for (offset, kind) in records {
                 if completes(*kind) {
-                    deliveries.record_completion((partition, *offset));
+                    let is_accepted = *kind == AcknowledgeType::Accept;
+                    deliveries.record_completion((partition, *offset), is_accepted);
                 } else {
                     deliveries.record_release((partition, *offset), &client.name);
                 }

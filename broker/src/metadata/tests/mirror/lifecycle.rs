@@ -218,6 +218,14 @@ fn mirror_rule_13_the_retention_of_a_topic_that_does_not_follow_its_source_can_b
         assert_eq!(attempt(&mut old, set("retention.ms")), refused);
         assert_eq!(attempt(&mut new, set("retention.ms")), Ok(()));
         assert_eq!(attempt(&mut new, set("segment.ms")), refused);
+        assert_eq!(
+            attempt(&mut old, set("chronik.deletion.protection")),
+            refused
+        );
+        assert_eq!(
+            attempt(&mut new, set("chronik.deletion.protection")),
+            Ok(())
+        );
     }
 }
 

@@ -211,6 +211,8 @@ impl Cluster {
             is_internal_topic: |_| false,
             cleaner_io_bytes_per_second: None,
             producer_id_expiration_ms: 86_400_000,
+            max_producer_states: u64::MAX,
+            producer_eviction_idle_ms: u64::MAX,
         };
         let (clock, clean) = (self.clock.clone(), self.was_clean[at]);
         let logs = LogManager::open(

@@ -115,6 +115,34 @@ async fn a_restarted_operator_repairs_the_user_and_writes_only_an_event_about_th
 }
 
 #[tokio::test]
+async fn a_group_has_acls_apart_from_users_with_similar_names() {
+    let mut fixture = Fixture::start().await;
+    for (resource, field, name) in [
+        ("a", "groupName", "sales"),
+        ("b", "userName", "sales"),
+        ("c", "userName", "Group:sales"),
+    ] {
+        let spec = json!({ field: name, "authorization": spec()["authorization"] });
+        fixture.apply(resource, spec).await;
+        assert_eq!(fixture.ready(resource), "True AclsNotEnforced");
+    }
+    let principals = |fixture: &Fixture| {
+        let acls = fixture.brokers.metadata().acls.clone();
+        let mut principals: Vec<_> = acls.into_iter().map(|it| it.principal).collect();
+        principals.sort();
+        principals
+    };
+    assert_eq!(
+        principals(&fixture),
+        ["Group:sales", "User:Group:sales", "User:sales"]
+    );
+    fixture.delete("a");
+    fixture.restart().await;
+    fixture.settle().await;
+    assert_eq!(principals(&fixture), ["User:Group:sales", "User:sales"]);
+}
+
+#[tokio::test]
 async fn a_user_that_was_deleted_while_the_operator_was_down_is_removed() {
     let mut fixture = Fixture::start().await;
     fixture.apply("app", spec()).await;

@@ -27,6 +27,10 @@ impl<T> ReadAhead<T> {
             has_more: false,
         }
     }
+
+    pub fn get_ref(&self) -> &T {
+        &self.stream
+    }
 }
 
 impl<T: AsyncRead + Unpin> AsyncRead for ReadAhead<T> {

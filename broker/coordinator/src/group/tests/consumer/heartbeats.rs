@@ -214,11 +214,30 @@ fn a_regular_expression_follows_the_topics() {
 }
 
 #[test]
+fn a_regular_expression_follows_the_groups_of_its_user() {
+    let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let mut h = Harness::for_consumers(&[("authorizer.class.name", class)]);
+    let in_groups = |count: u64, request| ConsumerHeartbeatRequest {
+        topic_filter: Some(TopicFilter::new(count, move |_, _| count > 0)),
+        ..request
+    };
+    let join = ConsumerHeartbeatRequest {
+        topics: None,
+        regex: Some("t.*".into()),
+        ..full("a", 0, &[])
+    };
+    let (epoch, assigned) = h.step(in_groups(0, join)).unwrap();
+    assert!(assigned.is_empty());
+    let joined = h.step(in_groups(1, alive("a", epoch)));
+    assert_eq!(joined, Ok((epoch + 1, ALL.to_vec())));
+}
+
+#[test]
 fn with_an_authorizer_a_regular_expression_gets_no_topic_before_the_rights_are_known() {
     let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
     let mut h = Harness::for_consumers(&[("authorizer.class.name", class)]);
     let with_rights = |request| ConsumerHeartbeatRequest {
-        topic_filter: Some(TopicFilter::new(|_, topic| topic != "top-secret")),
+        topic_filter: Some(TopicFilter::new(0, |_, topic| topic != "top-secret")),
         ..request
     };
     let join = ConsumerHeartbeatRequest {

@@ -1,5 +1,7 @@
 //! The APIs of share groups on one broker with its coordinators.
 
+mod dead_letters;
+
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -221,7 +223,12 @@ async fn a_node_that_runs_for_less_than_two_minutes_prunes_the_stored_state() {
     assert_eq!(queue.start_and_lag().await, Some((6, 0)));
     let partitions = &queue.test.broker.partitions;
     let log = partitions.by_name(SHARE_STATE_TOPIC, 0).expect("it exists");
-    assert_eq!(log.offsets().log_end.since(log.offsets().log_start), 1);
+    // The clock stands still meanwhile.
+    let is_pruned = async || log.offsets().log_end.since(log.offsets().log_start) == 1;
+    queue
+        .test
+        .flushed(super::transactions::wait_until(is_pruned))
+        .await;
 }
 
 #[tokio::test]
