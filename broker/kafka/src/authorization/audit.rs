@@ -60,7 +60,7 @@ impl Requester<'_> {
         let rule = authorizer.decide(operation, resource);
         match (rule.allows(), is_attempt) {
             (true, true) => log_allowed(self, operation, resource, rule),
-            (false, true) => record_denial(self, operation, resource, rule),
+            (false, true) => record_denial(self, groups, operation, resource, rule),
             (_, false) => {}
         }
         rule.allows()
@@ -87,6 +87,7 @@ macro_rules! log_decision {
 
 pub(super) fn record_denial(
     requester: Requester<'_>,
+    groups: &Groups,
     operation: AclOperation,
     resource: Resource<'_>,
     rule: Rule<'_>,
@@ -99,12 +100,15 @@ pub(super) fn record_denial(
     let now = requester.broker.clock.monotonic();
     if let Some(left_out) = audit.admit_line(requester.principal, now) {
         let left_out = (left_out > 0).then_some(left_out);
+        let names: Vec<_> = groups.as_slice().iter().map(Principal::as_str).collect();
+        let groups = (!names.is_empty()).then(|| bounded(&names.join(", ")));
         log_decision!(
             Level::INFO,
             requester,
             operation,
             resource,
             rule,
+            groups,
             left_out,
             "denied an operation"
         );

@@ -233,7 +233,7 @@ impl<'a> Client<'a> {
             audit::log_allowed(context.into(), operation, resource, rule);
             return Ok(());
         }
-        audit::record_denial(context.into(), operation, resource, rule);
+        audit::record_denial(context.into(), &groups, operation, resource, rule);
         Err(match resource {
             Resource::Topic(_) => ErrorCode::TopicAuthorizationFailed,
             Resource::Group(_) => ErrorCode::GroupAuthorizationFailed,

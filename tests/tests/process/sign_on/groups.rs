@@ -60,6 +60,16 @@ fn a_connection_has_the_rights_of_its_latest_token() {
             assert_eq!(may_read(&mut connection), expected, "{groups}");
         }
     }
+    let denials = node.log_lines_containing("denied an operation");
+    let names_the_groups =
+        |line: String| line.contains("Group:sales") && line.contains("Group:guests");
+    assert!(
+        denials
+            .iter()
+            .map(ToString::to_string)
+            .any(names_the_groups),
+        "{denials:?}"
+    );
     let too_many = json!({"groups": (0..257).map(|it| it.to_string()).collect::<Vec<_>>()});
     assert!(!log_in(
         &mut RawConnection::open(&node),
