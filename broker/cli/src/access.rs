@@ -66,7 +66,7 @@ impl AccessArgs {
             .unwrap_or_default()
     }
 
-    fn admin(&self) -> Option<AdminArgs> {
+    pub(super) fn admin(&self) -> Option<AdminArgs> {
         let address = self
             .admin
             .clone()?

@@ -5,6 +5,7 @@ use chronik_client::units::format_size;
 use clap::{Args, Subcommand};
 
 use super::Failure;
+use super::access::AccessArgs;
 use super::args::GlobalArgs;
 use super::output::{ActionResult, cell_or_dash, table};
 use super::settings::{self, SettingArgs};
@@ -19,6 +20,8 @@ pub(super) enum BrokerCommand {
         node: Option<i32>,
         #[command(flatten)]
         settings: SettingArgs,
+        #[command(flatten)]
+        access: AccessArgs,
     },
     /// Show the data directories of the nodes that are alive, and the sizes of their replicas
     LogDirs(LogDirsArgs),
@@ -63,10 +66,21 @@ fn parse_partition(text: &str) -> Result<(String, i32), &'static str> {
 
 pub(super) async fn run(command: BrokerCommand, global: &GlobalArgs) -> Result<(), Failure> {
     match command {
-        BrokerCommand::Config { node, settings } => {
-            let resource = node.map_or(ConfigResource::AllBrokers, ConfigResource::Broker);
-            settings::run(resource, settings, global).await
-        }
+        BrokerCommand::Config {
+            node,
+            settings,
+            access,
+        } => match (access.admin(), node) {
+            (Some(admin), None) => settings::run_at_admin_port(admin, settings, global).await,
+            (Some(_), Some(_)) => Err(Failure::Usage(
+                "--admin only reaches the settings for all brokers; leave out the node id"
+                    .to_owned(),
+            )),
+            (None, _) => {
+                let resource = node.map_or(ConfigResource::AllBrokers, ConfigResource::Broker);
+                settings::run(resource, settings, global).await
+            }
+        },
         BrokerCommand::LogDirs(args) => show_log_dirs(args, global).await,
         BrokerCommand::MoveReplica(args) => {
             let client = global.connect().await?;

@@ -9,10 +9,12 @@ use chronik_config::{
     group_definitions, topic_definition, topic_definitions,
 };
 use chronik_protocol::ErrorCode;
+use chronik_server::admin::proto::{DescribeConfigsRequest, SetConfigsRequest};
 use clap::Args;
 use serde::Serialize;
 
 use super::args::{GlobalArgs, parse_setting};
+use super::cluster::AdminArgs;
 use super::output::ActionResult;
 use super::{Failure, exit};
 
@@ -94,17 +96,79 @@ pub(super) async fn run(
     let values = plain_values(&args.set)?;
     let client = global.connect().await?;
     if args.set.is_empty() && args.unset.is_empty() {
-        let rows = describe(&client, &resource).await?;
-        let out = global.stdout().if_empty("no settings are set");
-        return out.print_table(&["SETTING", "VALUE", ""], &rows, SettingRow::cells);
+        return print_settings(&describe(&client, &resource).await?, global);
     }
     check_unset_names(&client, &resource, &args.unset, global).await?;
-    let set = values.into_iter().map(|(name, value)| (name, Some(value)));
-    let unset = args.unset.iter().map(|name| (name.clone(), None));
-    let changes: Vec<(String, Option<String>)> = set.chain(unset).collect();
+    let changes = changes(values, &args.unset);
     admin::alter_configs(&client, &resource, &changes, args.dry_run)
         .await
         .map_err(|why| with_suggestion(why, &resource, &args.set))?;
+    print_changes(resource, &changes, &args, global)
+}
+
+/// Like [`run`] for the defaults of all brokers. It also works while a setting keeps Kafka clients out.
+pub(super) async fn run_at_admin_port(
+    admin: AdminArgs,
+    args: SettingArgs,
+    global: &GlobalArgs,
+) -> Result<(), Failure> {
+    let values = plain_values(&args.set)?;
+    let mut client = admin.connect().await?.client;
+    if args.set.is_empty() && args.unset.is_empty() {
+        let described = client.describe_configs(DescribeConfigsRequest {}).await?;
+        let set = described
+            .into_inner()
+            .configs
+            .into_iter()
+            .filter(|it| it.is_set);
+        let rows = set.map(|it| SettingRow {
+            sensitive: it.value.is_none(),
+            name: it.name,
+            value: it.value,
+            default: false,
+            source: ConfigSource::AllBrokers,
+        });
+        return print_settings(&Vec::from_iter(rows), global);
+    }
+    let resource = ConfigResource::AllBrokers;
+    if let Some(name) = args
+        .unset
+        .iter()
+        .find(|it| definition(&resource, it).is_none())
+    {
+        let hint = suggestion(&resource, name);
+        return Err(Failure::Failed(format!(
+            "brokers have no setting {name}{hint}"
+        )));
+    }
+    let request = SetConfigsRequest {
+        operator_epoch: None,
+        values: values.iter().cloned().collect(),
+        reset: args.unset.clone(),
+        validate_only: args.dry_run,
+    };
+    client.set_configs(request).await?;
+    print_changes(resource, &changes(values, &args.unset), &args, global)
+}
+
+fn print_settings(rows: &[SettingRow], global: &GlobalArgs) -> Result<(), Failure> {
+    let out = global.stdout().if_empty("no settings are set");
+    out.print_table(&["SETTING", "VALUE", ""], rows, SettingRow::cells)
+}
+
+/// Each name with its new value, or with `None` for a reset.
+fn changes(values: Vec<(String, String)>, unset: &[String]) -> Vec<(String, Option<String>)> {
+    let set = values.into_iter().map(|(name, value)| (name, Some(value)));
+    set.chain(unset.iter().map(|name| (name.clone(), None)))
+        .collect()
+}
+
+fn print_changes(
+    resource: ConfigResource,
+    changes: &[(String, Option<String>)],
+    args: &SettingArgs,
+    global: &GlobalArgs,
+) -> Result<(), Failure> {
     note_surprises(&resource, &args.set);
     let changed = changes.iter().map(|(name, value)| match value {
         None => format!("{name} back to its default"),

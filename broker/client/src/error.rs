@@ -292,7 +292,15 @@ fn access_advice(code: i16) -> Option<&'static str> {
 /// Says what an error code means, and what to do if that is not clear. Codes that users rarely meet
 /// keep their number.
 fn explain(code: i16) -> String {
-    const EXPLANATIONS: [(ErrorCode, &str); 23] = [
+    const EXPLANATIONS: [(ErrorCode, &str); 25] = [
+        (
+            ErrorCode::PolicyViolation,
+            "a limit or a rule of the cluster forbids it; the node's log names the setting",
+        ),
+        (
+            ErrorCode::GroupMaxSizeReached,
+            "the group is full, or its coordinator has reached chronik.group.memory.bytes",
+        ),
         (
             ErrorCode::GroupSubscribedToTopic,
             "members of the group consume the topic; stop them first",

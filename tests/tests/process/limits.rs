@@ -209,11 +209,15 @@ fn find_coordinator(node: &Node, key_type: u8) -> RawConnection {
 
 /// Commits an offset for each partition, without being a member.
 fn commit(client: &mut RawConnection, group: &str) -> i16 {
+    commit_to(client, group, PARTITIONS)
+}
+
+fn commit_to(client: &mut RawConnection, group: &str, partitions: i32) -> i16 {
     let no_member = [&(-1_i32).to_be_bytes()[..], &encode_string("")].concat();
     let retention = (-1_i64).to_be_bytes();
-    let topic = [&ONE[..], &encode_string(TOPIC), &PARTITIONS.to_be_bytes()].concat();
+    let topic = [&ONE[..], &encode_string(TOPIC), &partitions.to_be_bytes()].concat();
     let mut body = [&encode_string(group)[..], &no_member, &retention, &topic].concat();
-    for partition in 0..PARTITIONS {
+    for partition in 0..partitions {
         body.extend([&partition.to_be_bytes()[..], &[0; 8], &encode_string("")].concat());
     }
     when_loaded(|| first_error(&client.request(api_key::OFFSET_COMMIT, 2, &body)))
@@ -265,6 +269,46 @@ fn a_group_for_each_request_is_refused_and_existing_groups_go_on() {
 }
 
 #[test]
+fn clients_that_all_ask_for_the_same_long_list_do_not_kill_a_node() {
+    const LIST_GROUPS: i16 = 16;
+    const GROUPS: usize = 200;
+    const NAME_BYTES: usize = 10_000;
+    let Some((cgroup, mut node)) = small_node(&[]) else {
+        return;
+    };
+    let mut client = find_coordinator(&node, 0);
+    for number in 0..GROUPS {
+        assert_eq!(
+            commit_to(&mut client, &format!("{number:NAME_BYTES$}"), 1),
+            0
+        );
+    }
+    let open = |_| {
+        let mut client = RawConnection::open(&node);
+        client.assert_responds();
+        client
+    };
+    let mut clients: Vec<_> = (0..short_or_long(200, 2000)).map(open).collect();
+    // All requests arrive together.
+    node.signal("STOP");
+    for client in &mut clients {
+        client.send(&encode_request(LIST_GROUPS, 0, b""));
+    }
+    node.signal("CONT");
+    wait_until("the memory for responses is full", || {
+        cgroup.assert_nothing_was_killed();
+        metric(&node, "chronik_pool_waiting{pool=\"response\"}") > 0
+    });
+    std::thread::scope(|scope| {
+        for mut client in clients {
+            scope.spawn(move || assert!(client.receive_response().len() > GROUPS * NAME_BYTES));
+        }
+    });
+    println!("{} MiB at the peak", node.peak_resident_bytes() >> 20);
+    assert_restarts(&mut node, &cgroup);
+}
+
+#[test]
 fn members_with_large_metadata_are_refused() {
     let setting = "chronik.group.memory.bytes";
     let Some((cgroup, mut node)) = small_node(&[(setting, "2000000")]) else {
@@ -312,4 +356,21 @@ fn the_connections_follow_the_memory_unless_they_are_set() {
     node.change_setting("max.connections", "2800");
     node.start();
     wait_until("the setting", || allows(&node, 2800));
+}
+
+#[test]
+fn the_admin_port_undoes_a_limit_that_keeps_all_clients_out() {
+    let node = Node::start_with(&[]);
+    let admin = node.grpc_address();
+    let config =
+        |flags: &[&str]| node.run(&[&["broker", "config", "--admin", &admin], flags].concat());
+    config(&["--set", "max.connections=0"]).expect_success();
+    wait_until("the limit", || {
+        metric(&node, "chronik_kafka_max_connections") == 0
+    });
+    assert!(config(&[]).expect_success().contains("max.connections"));
+    let typo = config(&["--unset", "max.conections"]);
+    assert!(typo.stderr.contains("max.connections"), "{typo:?}");
+    config(&["--unset", "max.connections"]).expect_success();
+    assert_serves_others(&node, "afterwards");
 }

@@ -95,6 +95,7 @@ use kafka_wire::KafkaRequest;
 use self::produce::DelayedProduce;
 use crate::api_spec::{APIS, ApiSpec, find};
 use crate::authorization::denial;
+use crate::common::listing;
 use crate::common::long_response::ListResponse;
 use crate::diagnostics::Diagnostics;
 use crate::request_handler::{ApiRequest, ApiRequestHandler, ApiResponse, StartedRequest};
@@ -109,6 +110,27 @@ macro_rules! handler {
             key: kafka_wire::$request::API_KEY.value(),
             start: $handler,
             decode: |body, version| ProduceRequest::decode(body, version).map(drop),
+        }
+    };
+    ($request:ident, Listing($handler:path) $(if $is_long:path)? $(; $($access:tt)+)?) => {
+        Handler {
+            key: kafka_wire::$request::API_KEY.value(),
+            start: |context, body| {
+                let request: kafka_wire::$request = DecodeRequest::decode(body, context.version)?;
+                Ok(StartedRequest::Serial(Box::pin(async move {
+                    let build = || -> BoxFuture<'_, ApiResponse> {
+                        Box::pin(async {
+                            let request = request.clone();
+                            encode(&context, respond!(context, request, $handler $(, $($access)+)?))
+                        })
+                    };
+                    $(if !$is_long(&request, context.version) {
+                        return build().await;
+                    })?
+                    listing::respond(&context, &build).await
+                })))
+            },
+            decode: |body, version| decode_for($handler, body, version),
         }
     };
     ($request:ident, $kind:ident($handler:path) $(; $($access:tt)+)?) => {
@@ -144,7 +166,8 @@ macro_rules! respond {
 /// The handler of each API, in the order of [`APIS`].
 ///
 /// Most handlers are `Serial`. The variants of [`StartedRequest`] explain the other kinds. The
-/// `Pipelined` handler of Produce decodes its request itself.
+/// `Pipelined` handler of Produce decodes its request itself. A `Listing` is serial too. It changes
+/// nothing, and its response grows with what the node holds; see [`listing`].
 ///
 /// A handler checks the client's permissions with `RequestContext::access`, unless its entry has
 /// `cluster(OPERATION, FUNCTION)`. Then the client needs this operation on the cluster. If it is
@@ -155,14 +178,14 @@ static HANDLERS: &[Handler] = &[
     handler!(ListOffsetsRequest, Serial(list_offsets::handle)),
     handler!(MetadataRequest, Serial(metadata::handle)),
     handler!(OffsetCommitRequest, Serial(offset_commit::handle)),
-    handler!(OffsetFetchRequest, Serial(offset_fetch::handle)),
+    handler!(OffsetFetchRequest, Listing(offset_fetch::handle) if offset_fetch::asks_for_all),
     handler!(FindCoordinatorRequest, Serial(find_coordinator::handle)),
     handler!(JoinGroupRequest, Serial(join_group::handle)),
     handler!(HeartbeatRequest, Serial(heartbeat::handle)),
     handler!(LeaveGroupRequest, Serial(leave_group::handle)),
     handler!(SyncGroupRequest, Serial(sync_group::handle)),
-    handler!(DescribeGroupsRequest, Serial(describe_groups::handle)),
-    handler!(ListGroupsRequest, Serial(list_groups::handle)),
+    handler!(DescribeGroupsRequest, Listing(describe_groups::handle)),
+    handler!(ListGroupsRequest, Listing(list_groups::handle)),
     handler!(SaslHandshakeRequest, Serial(sasl_handshake::handle)),
     handler!(ApiVersionsRequest, Serial(api_versions::handle)),
     handler!(CreateTopicsRequest, Serial(create_topics::handle)),
@@ -181,7 +204,7 @@ static HANDLERS: &[Handler] = &[
     handler!(EndTxnRequest, Serial(end_txn::handle)),
     handler!(WriteTxnMarkersRequest, Serial(write_txn_markers::handle)),
     handler!(TxnOffsetCommitRequest, Serial(txn_offset_commit::handle)),
-    handler!(DescribeAclsRequest, Serial(describe_acls::handle);
+    handler!(DescribeAclsRequest, Listing(describe_acls::handle);
         cluster(Describe, describe_acls::error_response)),
     handler!(CreateAclsRequest, Serial(create_acls::handle);
         cluster(Alter, create_acls::error_response)),
@@ -191,7 +214,7 @@ static HANDLERS: &[Handler] = &[
     handler!(AlterConfigsRequest, Serial(alter_configs::handle)),
     handler!(AlterReplicaLogDirsRequest, Serial(alter_replica_log_dirs::handle);
         cluster(Alter, alter_replica_log_dirs::error_response)),
-    handler!(DescribeLogDirsRequest, Serial(describe_log_dirs::handle);
+    handler!(DescribeLogDirsRequest, Listing(describe_log_dirs::handle);
         cluster(Describe, describe_log_dirs::error_response)),
     handler!(SaslAuthenticateRequest, Serial(sasl_authenticate::handle)),
     handler!(CreatePartitionsRequest, Serial(create_partitions::handle)),
@@ -204,14 +227,14 @@ static HANDLERS: &[Handler] = &[
     ),
     handler!(AlterPartitionReassignmentsRequest, Serial(alter_partition_reassignments::handle);
         cluster(Alter, alter_partition_reassignments::error_response)),
-    handler!(ListPartitionReassignmentsRequest, Serial(list_partition_reassignments::handle);
+    handler!(ListPartitionReassignmentsRequest, Listing(list_partition_reassignments::handle);
         cluster(Describe, list_partition_reassignments::error_response)),
     handler!(OffsetDeleteRequest, Serial(offset_delete::handle)),
-    handler!(DescribeClientQuotasRequest, Serial(describe_client_quotas::handle);
+    handler!(DescribeClientQuotasRequest, Listing(describe_client_quotas::handle);
         cluster(DescribeConfigs, describe_client_quotas::error_response)),
     handler!(AlterClientQuotasRequest, Serial(alter_client_quotas::handle);
         cluster(AlterConfigs, alter_client_quotas::error_response)),
-    handler!(DescribeUserScramCredentialsRequest, Serial(describe_user_scram_credentials::handle);
+    handler!(DescribeUserScramCredentialsRequest, Listing(describe_user_scram_credentials::handle);
         cluster(Describe, describe_user_scram_credentials::error_response)),
     handler!(AlterUserScramCredentialsRequest, Serial(alter_user_scram_credentials::handle);
         cluster(Alter, alter_user_scram_credentials::error_response)),
@@ -220,27 +243,30 @@ static HANDLERS: &[Handler] = &[
     handler!(UpdateFeaturesRequest, Serial(update_features::handle);
         cluster(Alter, update_features::error_response)),
     handler!(DescribeClusterRequest, Serial(describe_cluster::handle)),
-    handler!(DescribeProducersRequest, Serial(describe_producers::handle)),
+    handler!(
+        DescribeProducersRequest,
+        Listing(describe_producers::handle)
+    ),
     handler!(UnregisterBrokerRequest, Serial(unregister_broker::handle);
         cluster(Alter, unregister_broker::error_response)),
     handler!(
         DescribeTransactionsRequest,
-        Serial(describe_transactions::handle)
+        Listing(describe_transactions::handle)
     ),
-    handler!(ListTransactionsRequest, Serial(list_transactions::handle)),
+    handler!(ListTransactionsRequest, Listing(list_transactions::handle)),
     handler!(
         ConsumerGroupHeartbeatRequest,
         Serial(consumer_group_heartbeat::handle)
     ),
     handler!(
         ConsumerGroupDescribeRequest,
-        Serial(consumer_group_describe::handle)
+        Listing(consumer_group_describe::handle)
     ),
-    handler!(ListConfigResourcesRequest, Serial(list_config_resources::handle);
+    handler!(ListConfigResourcesRequest, Listing(list_config_resources::handle);
         cluster(DescribeConfigs, list_config_resources::error_response)),
     handler!(
         DescribeTopicPartitionsRequest,
-        Serial(describe_topic_partitions::handle)
+        Listing(describe_topic_partitions::handle)
     ),
     handler!(
         ShareGroupHeartbeatRequest,
@@ -248,7 +274,7 @@ static HANDLERS: &[Handler] = &[
     ),
     handler!(
         ShareGroupDescribeRequest,
-        Serial(share_group_describe::handle)
+        Listing(share_group_describe::handle)
     ),
     handler!(ShareFetchRequest, Cancellable(share_fetch::handle)),
     handler!(ShareAcknowledgeRequest, Serial(share_acknowledge::handle)),
@@ -258,11 +284,11 @@ static HANDLERS: &[Handler] = &[
     ),
     handler!(
         StreamsGroupDescribeRequest,
-        Serial(streams_group_describe::handle)
+        Listing(streams_group_describe::handle)
     ),
     handler!(
         DescribeShareGroupOffsetsRequest,
-        Serial(describe_share_group_offsets::handle)
+        Listing(describe_share_group_offsets::handle)
     ),
     handler!(
         AlterShareGroupOffsetsRequest,

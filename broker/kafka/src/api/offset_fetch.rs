@@ -52,6 +52,15 @@ pub async fn handle(context: &RequestContext, request: OffsetFetchRequest) -> Of
     fetch_single_group(context, request).await
 }
 
+/// Whether a request asks for all offsets of a group. Consumers don't: they name their partitions.
+pub(super) fn asks_for_all(request: &OffsetFetchRequest, version: i16) -> bool {
+    if version >= GROUPS_VERSION {
+        request.groups.iter().any(|group| group.topics.is_none())
+    } else {
+        request.topics.is_none()
+    }
+}
+
 /// A topic in the request. `name` is `None` if there is no topic with this id.
 struct RequestedTopic {
     name: Option<Arc<str>>,

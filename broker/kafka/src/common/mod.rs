@@ -9,6 +9,7 @@ pub mod fenced_brokers;
 pub mod fetch_session;
 pub(crate) mod group_requests;
 pub(crate) mod listener_view;
+pub(crate) mod listing;
 pub mod long_response;
 pub(crate) mod mirrors;
 pub mod offload;

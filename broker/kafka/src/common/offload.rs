@@ -14,6 +14,8 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
+use super::listing::ListingPermits;
+
 /// A read that takes this long waits for a disk that hangs. It no longer counts for the pool's
 /// limit, so that the other disks can still be read.
 const HUNG_TIME: Duration = Duration::from_secs(2);
@@ -30,6 +32,8 @@ pub struct OffloadPools {
     /// Long responses that are being built in `cpu`, or wait for their memory. They leave half of its
     /// threads to Produce.
     pub(crate) long_responses: Semaphore,
+    /// Other responses that may be long. They are built on the network threads.
+    pub(crate) listings: ListingPermits,
     /// The hashing of passwords.
     pub passwords: OffloadPool,
 }
@@ -40,6 +44,7 @@ impl OffloadPools {
             disk: OffloadPool::new(sizes.disk_read_threads, MAX_HUNG_READS),
             cpu: OffloadPool::new(sizes.compute_threads, 0),
             long_responses: Semaphore::new((sizes.compute_threads / 2).max(1)),
+            listings: ListingPermits::default(),
             passwords: OffloadPool::new(sizes.password_threads, 0),
         }
     }

@@ -1,5 +1,5 @@
 //! Memory for the responses of Fetch and ShareFetch, from reading the records until they are sent.
-//! All connections share it. Long responses of Metadata and DescribeConfigs count too.
+//! All connections share it. Long lists, such as those of all topics or all groups, count too.
 //!
 //! A response reserves memory before it reads. Only a response without records waits for memory.
 //! One that has records takes what is free and is sent as it is, so responses never wait for each
