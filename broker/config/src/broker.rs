@@ -42,6 +42,10 @@ settings! {
             "Rate at which each node copies from the sources of [mirrors](../operate/mirroring.md), in bytes per second. Kafka has no such setting.";
         chronik_producer_eviction_idle_ms: i32 = Int "chronik.producer.eviction.idle.ms", Some("300000"), AtLeast(1), ClusterWide,
             "How long a producer must have been idle before a node that is near `chronik.max.producer.states` may [evict](../operate/limits.md#producers) it, in ms. It should be at least the producers' `delivery.timeout.ms`. Kafka has no such setting.";
+        chronik_rebuild_after_ms: i64 = Long "chronik.rebuild.after.ms", Some("-1"), AtLeast(-1), ClusterWide,
+            "How long a node must be away before the controller [rebuilds](../operate/rebuilds.md) its replicas on other nodes, in ms. -1 turns that off. Kafka has no such setting.";
+        chronik_rebuild_disk_limit_percent: i32 = Int "chronik.rebuild.disk.limit.percent", Some("85"), Between(1, 100), ClusterWide,
+            "How full a [rebuild](../operate/rebuilds.md) may make the disks of a node, in percent. Kafka has no such setting.";
         chronik_schema_registry_enable: bool = Boolean "chronik.schema.registry.enable", Some("false"), Any, ClusterWide,
             "Whether the nodes run the [schema registry](../use/schema-registry.md), which they serve at `schema_registry_addr`. While it is on, clients can only read the topic `_schemas`. Kafka has no such setting.";
         chronik_topic_deletion_protection: bool = Boolean "chronik.topic.deletion.protection", Some("false"), Any, ClusterWide,
