@@ -120,7 +120,7 @@ async fn run_until_stopped(options: Options) -> Result<(), String> {
 
 /// Waits for the leadership, then runs the controllers until the leadership is lost or a signal
 /// arrives.
-async fn lead(
+pub(crate) async fn lead(
     options: &Options,
     client: Client,
     metrics: Arc<Metrics>,
@@ -132,10 +132,10 @@ async fn lead(
         &options.lease,
         &options.holder,
     );
-    tokio::select! {
-        () = elector.acquire() => {}
+    let acquired_at = tokio::select! {
+        at = elector.acquire() => at,
         () = &mut signalled => return Ok(()),
-    }
+    };
     tracing::info!(lease = options.lease, "became the leader");
     metrics.set_leader(true);
     let superseded = Arc::new(Notify::new());
@@ -148,11 +148,13 @@ async fn lead(
         &stop
     ));
     // One call for both waits: it knows when the Lease was renewed last.
-    let mut lost = std::pin::pin!(elector.renew_until_lost(superseded.clone()));
+    let mut lost = std::pin::pin!(elector.renew_until_lost(acquired_at, superseded.clone()));
     let result = tokio::select! {
-        () = &mut controllers => Err("the controllers stopped".to_owned()),
+        // A process that was paused looks at its Lease before it goes on.
+        biased;
         why = &mut lost => Err(why),
         () = &mut signalled => Ok(()),
+        () = &mut controllers => Err("the controllers stopped".to_owned()),
     };
     if result.is_ok() {
         stop.cancel();

@@ -4,6 +4,9 @@
 //! The Lease alone does not fence a paused operator. The brokers do: each write carries an operator
 //! epoch, and brokers refuse writes with an epoch that was succeeded by a newer one.
 
+#[cfg(test)]
+mod tests;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,14 +16,17 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use kube::Client;
 use kube::api::{Api, ObjectMeta, PostParams};
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 /// How long the Lease is valid after a renewal.
 const LEASE_DURATION: Duration = Duration::from_secs(15);
-/// How often the leader renews the Lease.
-const RENEW_INTERVAL: Duration = Duration::from_secs(5);
-/// How often the other operators try to acquire the Lease.
+/// How long the leader acts after it has sent a renewal. The rest of the Lease is for its last requests to
+/// arrive before another operator begins.
+const RENEW_DEADLINE: Duration = Duration::from_secs(12);
+/// How often the leader renews the Lease, and the other operators try to acquire it.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// How long a leader that stops waits for the release of the Lease.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Takes part in the leader election for one process.
 pub struct LeaderElector {
@@ -46,12 +52,13 @@ impl LeaderElector {
         }
     }
 
-    /// Waits until this process holds the Lease.
-    pub async fn acquire(&self) {
+    /// Waits until this process holds the Lease. Returns when it asked for it: the answer may be much later.
+    pub async fn acquire(&self) -> Instant {
         let mut observed: Option<ObservedRenewal> = None;
         loop {
-            match timeout(LEASE_DURATION, self.try_acquire(&mut observed)).await {
-                Ok(Ok(true)) => return,
+            let requested_at = Instant::now();
+            match timeout(RENEW_DEADLINE, self.try_acquire(&mut observed)).await {
+                Ok(Ok(true)) => return requested_at,
                 Ok(Ok(false)) => {}
                 Ok(Err(why)) => {
                     tracing::warn!(lease = self.name, %why, "could not acquire the lease; retrying");
@@ -66,18 +73,22 @@ impl LeaderElector {
 
     /// Renews the Lease until it is lost, and returns the reason. A notification on `superseded`
     /// triggers a renewal at once.
-    pub async fn renew_until_lost(&self, superseded: Arc<Notify>) -> String {
-        let mut last_renewal = Instant::now();
+    pub async fn renew_until_lost(&self, acquired_at: Instant, superseded: Arc<Notify>) -> String {
+        let mut last_renewal = acquired_at;
         loop {
+            let deadline = last_renewal + RENEW_DEADLINE;
             tokio::select! {
-                () = tokio::time::sleep(RENEW_INTERVAL) => {}
+                () = sleep_until(deadline.min(Instant::now() + RETRY_INTERVAL)) => {}
                 () = superseded.notified() => {
                     tracing::warn!("a broker has a newer operator epoch; checking the lease");
                 }
             }
             let requested_at = Instant::now();
+            if requested_at >= deadline {
+                return format!("could not renew the lease {} before it expired", self.name);
+            }
             // Without an answer, a request on a dead connection takes minutes.
-            match timeout_at(last_renewal + LEASE_DURATION, self.renew()).await {
+            match timeout_at(deadline, self.renew()).await {
                 Ok(Ok(true)) => last_renewal = requested_at,
                 Ok(Ok(false)) => {
                     return format!("lost the lease {} to another operator", self.name);
@@ -88,9 +99,6 @@ impl LeaderElector {
                 Err(why) => {
                     tracing::warn!(lease = self.name, %why, "the API server did not answer");
                 }
-            }
-            if last_renewal.elapsed() + RENEW_INTERVAL > LEASE_DURATION {
-                return format!("could not renew the lease {} before it expired", self.name);
             }
         }
     }
@@ -109,7 +117,7 @@ impl LeaderElector {
             }
             Ok::<_, kube::Error>(())
         };
-        match timeout(RENEW_INTERVAL, released).await {
+        match timeout(RELEASE_TIMEOUT, released).await {
             Ok(Ok(())) => {}
             Ok(Err(why)) => tracing::debug!(%why, "could not release the lease; it will expire"),
             Err(_) => tracing::debug!("could not release the lease in time; it will expire"),
@@ -211,23 +219,5 @@ fn succeeded(written: Result<Lease, kube::Error>) -> Result<bool, kube::Error> {
         Ok(_) => Ok(true),
         Err(kube::Error::Api(status)) if status.code == 409 => Ok(false),
         Err(why) => Err(why),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use axum::Router;
-
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn the_lease_is_lost_if_the_api_server_does_not_answer() {
-        let silent = Router::new().fallback(std::future::pending::<()>);
-        let client = Client::new(silent, "default");
-        let elector = LeaderElector::new(client, "default", "lease", "operator");
-        let start = Instant::now();
-        let why = elector.renew_until_lost(Arc::default()).await;
-        assert!(why.contains("before it expired"), "{why}");
-        assert_eq!(start.elapsed().as_secs(), LEASE_DURATION.as_secs());
     }
 }
