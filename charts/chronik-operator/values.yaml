@@ -35,8 +35,9 @@ createGlobalResources: true
 # createGlobalResources.
 aggregateRoles: true
 
-# Number of operator pods. One of them is the leader and does the work; the others are on standby.
-replicas: 1
+# Number of operator pods. One of them is the leader and does the work; the others are on standby, and take over when its
+# machine fails.
+replicas: 2
 
 # Log level, or a list of targets with levels such as info,chronik_operator=debug.
 log: info
@@ -63,6 +64,9 @@ resources:
 
 podAnnotations: {}
 nodeSelector: {}
+# The chart adds tolerations of 10 s for node.kubernetes.io/unreachable and node.kubernetes.io/not-ready, unless one of these
+# matches that taint.
 tolerations: []
+# Without a podAntiAffinity here, the pods prefer different machines and zones.
 affinity: {}
 priorityClassName: ""

@@ -30,7 +30,7 @@ spec:
           karpenter.sh/do-not-disrupt: "true"
           cluster-autoscaler.kubernetes.io/safe-to-evict: "false"
         # A volume keeps its pod in the zone where it first started, so a pod rather waits for a machine in a zone of its own.
-        # Remove this if you have fewer than three zones.
+        # Remove this if you have fewer than three zones. In a copy for another pool, change chronik.io/pool to its name.
         topologySpreadConstraints:
           - maxSkew: 1
             minDomains: 3
@@ -40,6 +40,7 @@ spec:
               matchLabels:
                 app.kubernetes.io/name: chronik
                 app.kubernetes.io/instance: events
+                chronik.io/pool: main
         affinity:
           # Several spot machines can be taken away at once. Machines without this label of Karpenter match, too.
           nodeAffinity:
@@ -70,7 +71,11 @@ spec:
     num.partitions: "6"
     auto.create.topics.enable: "false"
     log.retention.ms: "604800000"
-  # Continuous keeps disk use, traffic and leaders of all nodes even.
+    # After a node has been away for 15 minutes, its replicas are rebuilt on other nodes, if these have room. With three replicas
+    # that takes more than three nodes.
+    chronik.rebuild.after.ms: "900000"
+  # OnScale gives new nodes their share, and spreads replicas over the zones. Continuous also keeps disk use, traffic and
+  # leaders of all nodes even.
   rebalance: OnScale
   deletionPolicy: Retain
 ---

@@ -49,6 +49,41 @@ capabilities:
   drop: [ALL]
 {{- end -}}
 
+{{/* The given tolerations, and short ones for a failed machine. Kubernetes would leave a pod there for five minutes. */}}
+{{- define "chronik-operator.tolerations" -}}
+{{- $all := .Values.tolerations | default list -}}
+{{- range $taint := list "node.kubernetes.io/unreachable" "node.kubernetes.io/not-ready" -}}
+  {{- $isGiven := false -}}
+  {{- range $.Values.tolerations -}}
+    {{- if and (eq (.key | default $taint) $taint) (eq (.effect | default "NoExecute") "NoExecute") -}}
+      {{- $isGiven = true -}}
+    {{- end -}}
+  {{- end -}}
+  {{- if not $isGiven -}}
+    {{- $all = append $all (dict "key" $taint "operator" "Exists" "effect" "NoExecute" "tolerationSeconds" 10) -}}
+  {{- end -}}
+{{- end -}}
+{{- toYaml $all -}}
+{{- end -}}
+
+{{/*
+The given affinity. Unless it has an anti-affinity, pods prefer different machines and zones. They can't insist, because there
+may be only one. The pods that an upgrade replaces don't count, or the new ones would gather on the machines that are left.
+*/}}
+{{- define "chronik-operator.affinity" -}}
+{{- $affinity := .Values.affinity | default dict | deepCopy -}}
+{{- if not (hasKey $affinity "podAntiAffinity") -}}
+  {{- $selector := dict "matchLabels" (include "chronik-operator.selector" . | fromYaml) -}}
+  {{- $terms := list -}}
+  {{- range $key := list "kubernetes.io/hostname" "topology.kubernetes.io/zone" -}}
+    {{- $term := dict "topologyKey" $key "labelSelector" $selector "matchLabelKeys" (list "pod-template-hash") -}}
+    {{- $terms = append $terms (dict "weight" 100 "podAffinityTerm" $term) -}}
+  {{- end -}}
+  {{- $_ := set $affinity "podAntiAffinity" (dict "preferredDuringSchedulingIgnoredDuringExecution" $terms) -}}
+{{- end -}}
+{{- toYaml $affinity -}}
+{{- end -}}
+
 {{/* The permissions that the operator needs in a namespace to which it only delivers Secrets. It can't list them. */}}
 {{- define "chronik-operator.accessRules" -}}
 - apiGroups: [chronik.io]

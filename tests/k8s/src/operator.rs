@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::kube::{Namespace, is_condition_true, kubectl, wait_until};
+use crate::kube::{Namespace, is_condition_true, kubectl, wait_for, wait_until};
 use crate::tool::{path, run};
 
 /// The name of the helm release.
 const RELEASE_NAME: &str = "chronik";
-/// The operator's Deployment, as the chart names it.
+/// The operator's Deployment and its Lease, as the chart names them.
 const DEPLOYMENT: &str = "chronik-operator";
 const SELECTOR: &str = "app.kubernetes.io/name=chronik-operator";
 pub(crate) const OPERATOR_NAMESPACE: &str = "chronik-e2e-system";
@@ -124,13 +124,22 @@ impl Operator {
         self.namespace.list("pods", SELECTOR)
     }
 
-    /// Kills the operator without a grace period. Kubernetes starts another pod.
+    /// Waits until a pod that is ready and not terminating holds the Lease, and returns it.
+    pub fn leader(&self) -> Value {
+        wait_for("an operator to be the leader", START_TIMEOUT, || {
+            let lease = self.namespace.get("lease", DEPLOYMENT)?;
+            self.pods().into_iter().find(|pod| {
+                pod["metadata"]["name"] == lease["spec"]["holderIdentity"]
+                    && pod["metadata"]["deletionTimestamp"].is_null()
+                    && is_condition_true(pod, "Ready")
+            })
+        })
+    }
+
+    /// Kills the leader without a grace period. The standby takes over, and Kubernetes starts another pod.
     pub fn kill(&self) {
-        let pods = self.pods();
-        let name = pods
-            .iter()
-            .find_map(|pod| pod["metadata"]["name"].as_str())
-            .expect("the operator has a pod");
+        let leader = self.leader();
+        let name = leader["metadata"]["name"].as_str().expect("a name");
         self.namespace
             .kubectl(&["delete", "pod", name, "--grace-period=0", "--force"]);
     }
@@ -145,12 +154,9 @@ impl Operator {
         });
     }
 
+    /// Waits until an operator is at work. A standby is ready, too.
     pub fn wait_until_ready(&self) {
-        wait_until("the operator to be ready", START_TIMEOUT, || {
-            self.pods()
-                .iter()
-                .any(|pod| is_condition_true(pod, "Ready"))
-        });
+        self.leader();
     }
 }
 

@@ -247,10 +247,57 @@ fn spread_over_three_zones(labels: Value) -> Value {
 
 #[test]
 fn the_production_sample_has_its_nodes_in_three_zones() {
-    let labels =
-        json!({ "app.kubernetes.io/name": "chronik", "app.kubernetes.io/instance": "events" });
+    let labels = json!({
+        "app.kubernetes.io/name": "chronik", "app.kubernetes.io/instance": "events", "chronik.io/pool": "main",
+    });
     assert_eq!(
         production_template()["topologySpreadConstraints"],
+        spread_over_three_zones(labels)
+    );
+}
+
+#[test]
+fn the_production_sample_rebuilds_and_spreads_replicas_by_itself() {
+    let text = std::fs::read_to_string(path("deploy/samples/production.yaml"));
+    let spec = objects(&text.expect("the sample exists"))[0]["spec"].take();
+    assert_eq!(spec["config"]["chronik.rebuild.after.ms"], "900000");
+    assert_eq!(spec["rebalance"], "OnScale");
+}
+
+/// A constraint that also counts a pool which is being replaced puts the new pods into the other zones. Once the
+/// old pool is gone, they violate it, and can't be scheduled again.
+#[test]
+fn each_spread_constraint_of_the_samples_counts_only_its_own_pool() {
+    let mut checked = 0;
+    for file in std::fs::read_dir(path("deploy/samples")).expect("a folder") {
+        let text = std::fs::read_to_string(file.expect("a file").path()).expect("text");
+        for cluster in objects(&text) {
+            for pool in cluster["spec"]["pools"].as_array().into_iter().flatten() {
+                let constraints = pool["template"]["topologySpreadConstraints"].as_array();
+                for constraint in constraints.into_iter().flatten() {
+                    let labels = &constraint["labelSelector"]["matchLabels"];
+                    let name = &cluster["metadata"]["name"];
+                    assert_eq!(labels["app.kubernetes.io/instance"], *name);
+                    assert_eq!(labels["chronik.io/pool"], pool["name"], "{name}");
+                    checked += 1;
+                }
+            }
+        }
+    }
+    assert!(checked >= 3, "{checked}");
+}
+
+/// The manual's pool for a cluster that leaves its only zone.
+#[test]
+fn the_pool_that_the_manual_adds_has_its_own_spread_over_three_zones() {
+    let manual = std::fs::read_to_string(path("docs/kubernetes/operations.md"));
+    let manual = manual.expect("the page exists");
+    let mut blocks = manual.split("```").filter_map(|it| it.strip_prefix("yaml"));
+    let block = blocks.find(|it| it.contains("topologySpreadConstraints"));
+    let pool = objects(block.expect("an example"))[0][0].take();
+    let labels = json!({ "app.kubernetes.io/instance": "events", "chronik.io/pool": pool["name"] });
+    assert_eq!(
+        pool["template"]["topologySpreadConstraints"],
         spread_over_three_zones(labels)
     );
 }
@@ -335,6 +382,67 @@ fn an_installation_waits_for_no_image() {
     let rendered = render("chronik-operator", &[]).expect("helm template");
     assert!(!rendered.contains("helm.sh/hook"));
     assert_eq!(count_kind(&rendered, "Job"), 0);
+}
+
+/// The spec of the operator's Deployment, with these values as JSON.
+fn deployment(values: &[String]) -> Value {
+    let mut arguments = vec!["--show-only", "templates/deployment.yaml"];
+    arguments.extend(values.iter().flat_map(|it| ["--set-json", it.as_str()]));
+    let rendered = render("chronik-operator", &arguments).expect("helm template");
+    objects(&rendered)[0]["spec"].take()
+}
+
+#[test]
+fn a_standby_of_the_operator_prefers_another_machine_and_zone_and_also_runs_on_the_same() {
+    if !has_helm() {
+        return;
+    }
+    let spec = deployment(&[]);
+    assert_eq!(spec["replicas"], 2);
+    let apart = ["kubernetes.io/hostname", "topology.kubernetes.io/zone"].map(|key| {
+        let term = json!({ "topologyKey": key, "labelSelector": spec["selector"], "matchLabelKeys": ["pod-template-hash"] });
+        json!({ "weight": 100, "podAffinityTerm": term })
+    });
+    let apart = json!({ "preferredDuringSchedulingIgnoredDuringExecution": apart });
+    let affinity = |given: &Value| {
+        deployment(&[format!("affinity={given}")])["template"]["spec"]["affinity"].take()
+    };
+    assert_eq!(affinity(&json!({})), json!({ "podAntiAffinity": apart }));
+    let machines = json!({ "preferredDuringSchedulingIgnoredDuringExecution": [] });
+    assert_eq!(
+        affinity(&json!({ "nodeAffinity": machines })),
+        json!({ "nodeAffinity": machines, "podAntiAffinity": apart })
+    );
+    let own = json!({ "podAntiAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": [{ "topologyKey": "row" }] } });
+    assert_eq!(affinity(&own), own);
+}
+
+#[test]
+fn the_operator_soon_leaves_a_failed_machine_unless_a_given_toleration_says_otherwise() {
+    if !has_helm() {
+        return;
+    }
+    let [unreachable, not_ready] = ["unreachable", "not-ready"].map(|taint| {
+        let key = format!("node.kubernetes.io/{taint}");
+        json!({ "key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 10 })
+    });
+    let dedicated = json!({ "key": "dedicated", "operator": "Exists" });
+    let any_schedule = json!({ "operator": "Exists", "effect": "NoSchedule" });
+    let any = json!({ "operator": "Exists" });
+    let mut longer = unreachable.clone();
+    longer["tolerationSeconds"] = json!(120);
+    for (given, expected) in [
+        (json!([]), json!([unreachable, not_ready])),
+        (
+            json!([dedicated, any_schedule]),
+            json!([dedicated, any_schedule, unreachable, not_ready]),
+        ),
+        (json!([longer]), json!([longer, not_ready])),
+        (json!([any]), json!([any])),
+    ] {
+        let spec = deployment(&[format!("tolerations={given}")]);
+        assert_eq!(spec["template"]["spec"]["tolerations"], expected);
+    }
 }
 
 #[test]

@@ -114,7 +114,7 @@ fn a_pool_that_was_deleted_by_hand_can_be_added_again_with_its_data() {
     namespace.kubectl(&["delete", "statefulset", &second_set, "--timeout=60s"]);
     one_pool["config"]["message.max.bytes"] = "2000000".into();
     cluster.apply(&one_pool);
-    operator.scale(1);
+    operator.scale(2);
     operator.wait_until_ready();
     cluster.wait_for_resource("a status of the new spec", CHANGE_TIMEOUT, |resource| {
         resource["status"]["observedGeneration"] == resource["metadata"]["generation"]

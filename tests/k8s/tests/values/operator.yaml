@@ -4,7 +4,7 @@ imagePullSecrets: [{name: registry}]
 watchNamespaces: [orders]
 accessNamespaces: [orders, shop]
 allowRoutes: false
-replicas: 2
+replicas: 3
 log: debug
 applyCrds: false
 monitoring: {enabled: true, labels: {release: prometheus}, sumByTopic: true}
