@@ -3137,6 +3137,13 @@ spec:
                 - OnScale
                 - Continuous
                 type: string
+              replaceLostVolumes:
+                description: |-
+                  Whether the operator gives a node empty volumes when the machine with its local volume is gone,
+                  which means that the Kubernetes Node has been deleted for a minute. It replaces the volumes of one
+                  node at a time, none while a third of the nodes are away or there is no Raft leader, and none that
+                  may have the last copy of a partition. Off by default. A change restarts no node.
+                type: boolean
               replicas:
                 description: |-
                   Number of nodes of the pool that has no `replicas` of its own. `kubectl scale` and

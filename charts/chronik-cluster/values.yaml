@@ -72,6 +72,10 @@ image: ""
 # What happens to the volumes when the cluster or some of its nodes are deleted: Retain or Delete.
 deletionPolicy: Retain
 
+# Whether the operator gives a node empty volumes when the machine with its local volume is gone. It keeps a volume that may have
+# the last copy of a partition. docs/kubernetes/machines.md explains it.
+replaceLostVolumes: false
+
 # When existing partitions move to other nodes: Manual (only on request), OnScale (after each scale-up), or Continuous (also
 # whenever the load is uneven).
 rebalance: Manual

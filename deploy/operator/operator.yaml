@@ -14,8 +14,8 @@ metadata:
     helm.sh/chart: chronik-operator-0.3.0
 ---
 # Source: chronik-operator/templates/rbac.yaml
-# Cluster-scoped resources: the zones of Kubernetes nodes, whether a storage class allows volume expansion, and the custom
-# resource definitions.
+# Cluster-scoped resources: the zones and the state of Kubernetes nodes, which of them has a local volume, whether a storage
+# class allows volume expansion, and the custom resource definitions.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -29,6 +29,9 @@ metadata:
 rules:
   - apiGroups: [""]
     resources: [nodes]
+    verbs: [get, list]
+  - apiGroups: [""]
+    resources: [persistentvolumes]
     verbs: [get]
   - apiGroups: [storage.k8s.io]
     resources: [storageclasses]

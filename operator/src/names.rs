@@ -22,6 +22,8 @@ pub const IN_SYNC: &str = "chronik.io/in-sync";
 pub const POD_INDEX: &str = "apps.kubernetes.io/pod-index";
 /// Label of a Kubernetes node: its zone.
 pub const ZONE: &str = "topology.kubernetes.io/zone";
+/// Taint of a Kubernetes node, set by a person: it is off, so its pods and volumes may move.
+pub const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
 /// Annotation of every object: the hash of the manifest that was applied last. It shows when a field
 /// was removed from the manifest.
@@ -70,8 +72,8 @@ pub const REPLACE_VOLUME: &str = "chronik.io/replace-volume";
 /// Annotation of a pod or a volume claim, set by a person: the volume is replaced although it has the only
 /// copy of partitions.
 pub const ACCEPT_DATA_LOSS: &str = "chronik.io/accept-data-loss";
-/// Annotation of a volume claim: it was marked as lost while its node served the only copy of partitions. A
-/// node that is down can't tell that, so a restart would otherwise end the protection.
+/// Annotation of a volume claim: it was marked as lost while it was intact, and had the only copy of partitions. A
+/// node that restarts looks like one with a broken disk, so that would otherwise end the protection.
 pub const HELD: &str = "chronik.io/held";
 /// Annotation of a volume claim: the cluster's version allows several data directories. A cluster that is
 /// restored from its claims has no status, and its nodes need all their directories when they start.

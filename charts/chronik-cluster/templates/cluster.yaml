@@ -83,6 +83,9 @@ spec:
   {{- with .Values.deletionPolicy }}
   deletionPolicy: {{ . }}
   {{- end }}
+  {{- if .Values.replaceLostVolumes }}
+  replaceLostVolumes: true
+  {{- end }}
   {{- with .Values.rebalance }}
   rebalance: {{ . }}
   {{- end }}

@@ -34,8 +34,8 @@ subjects:
     namespace: {{ .Release.Namespace | quote }}
 {{- if .Values.createGlobalResources }}
 ---
-# Cluster-scoped resources: the zones of Kubernetes nodes, whether a storage class allows volume expansion, and the custom
-# resource definitions.
+# Cluster-scoped resources: the zones and the state of Kubernetes nodes, which of them has a local volume, whether a storage
+# class allows volume expansion, and the custom resource definitions.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -45,6 +45,9 @@ metadata:
 rules:
   - apiGroups: [""]
     resources: [nodes]
+    verbs: [get, list]
+  - apiGroups: [""]
+    resources: [persistentvolumes]
     verbs: [get]
   - apiGroups: [storage.k8s.io]
     resources: [storageclasses]

@@ -66,6 +66,7 @@ pub fn cluster_metadata(responses: &AdminResponses) -> Option<ClusterMetadata> {
         under_replicated: partitions.under_replicated,
         offline: partitions.offline,
         leaderless: leaderless.collect(),
+        damaged: partitions.damaged,
         recovering: (cluster.object_storage.as_ref()).map_or(0, |it| it.recovering_partitions),
         only_copies: BTreeMap::new(),
         rebalance: running.map(|it| RunningRebalance {

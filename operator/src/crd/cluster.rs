@@ -221,6 +221,13 @@ pub struct ChronikClusterSpec {
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
 
+    /// Whether the operator gives a node empty volumes when the machine with its local volume is gone,
+    /// which means that the Kubernetes Node has been deleted for a minute. It replaces the volumes of one
+    /// node at a time, none while a third of the nodes are away or there is no Raft leader, and none that
+    /// may have the last copy of a partition. Off by default. A change restarts no node.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replace_lost_volumes: bool,
+
     /// When existing partitions move to other nodes. `Manual`, the default, moves them only on
     /// request. `OnScale` moves a fair share of the partitions to added nodes, once for each
     /// scale-up, after all of them have joined. `Continuous` does the same, and also keeps disk use,

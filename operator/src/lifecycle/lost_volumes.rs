@@ -10,7 +10,7 @@ use super::state::{ClusterState, OnlyCopies};
 use crate::names;
 use crate::text::{count, first_names};
 
-const VOLUME_NEEDED: &str = "VolumeNeeded";
+pub(super) const VOLUME_NEEDED: &str = "VolumeNeeded";
 
 /// Keeps the note on the first claim of each marked node that says whether it has only copies. Otherwise the
 /// next restart of the node would make the volume look lost.
@@ -33,29 +33,41 @@ pub(super) fn hold_claims(state: &ClusterState) -> Recommendation {
     Recommendation::Nothing
 }
 
+/// Why data may be lost with a volume, if that is known. It fits into a sentence.
+pub(super) fn describe_only_copies(copies: &OnlyCopies) -> Option<String> {
+    match copies {
+        OnlyCopies::Partitions { names, total } => Some(format!(
+            "no other node can take over {} ({})",
+            count(*total, "partition"),
+            first_names(names, *total)
+        )),
+        OnlyCopies::Damaged(total) => Some(format!(
+            "it may have the only intact copy of {} with damage",
+            count(*total, "partition")
+        )),
+        OnlyCopies::Nothing | OnlyCopies::Unknown => None,
+    }
+}
+
 /// Why a marked volume is kept, and whether that may end without a person.
 fn why_needed(state: &ClusterState, id: i32) -> (String, bool) {
-    match state.only_copies(id) {
-        Some(OnlyCopies::Partitions { names, total }) => {
-            let (partitions, names) = (count(*total, "partition"), first_names(names, *total));
-            let do_replicas_lag = state
-                .metadata
-                .as_ref()
-                .is_some_and(|it| it.under_replicated > 0);
-            (
-                format!("no other node can take over {partitions} ({names})"),
-                do_replicas_lag,
-            )
-        }
-        Some(_) => (
-            "the brokers did not answer whether other nodes have its partitions".to_owned(),
-            true,
-        ),
-        None => (
-            "no other node could take over some partitions when it last served".to_owned(),
-            false,
-        ),
+    let Some(copies) = state.only_copies(id) else {
+        let why = "no other node could take over some partitions when it last served";
+        return (why.to_owned(), false);
+    };
+    // No replica catches up with a node that does not run.
+    let serves = state.nodes[&id].vacated_machine().is_none();
+    if let Some(why) = describe_only_copies(&copies) {
+        let metadata = state.metadata.as_ref();
+        let do_replicas_lag = metadata.is_some_and(|it| it.under_replicated > 0);
+        return (why, serves && do_replicas_lag);
     }
+    if !serves && state.metadata.is_none() {
+        let why = "there is no Raft leader to say whether other nodes have its partitions";
+        return (why.to_owned(), false);
+    }
+    let why = "the brokers did not answer whether other nodes have its partitions";
+    (why.to_owned(), true)
 }
 
 fn needed(state: &ClusterState) -> impl Iterator<Item = (i32, (String, bool))> {
@@ -76,15 +88,24 @@ pub(super) fn await_other_copies(state: &ClusterState) -> Recommendation {
 /// Marked volumes that are kept until a person acts.
 pub(super) fn needed_volumes(state: &ClusterState) -> impl Iterator<Item = Problem> {
     let lasting = needed(state).filter(|(_, (_, may_end))| !may_end);
-    lasting.map(|(id, (why, _))| Problem {
-        reason: VOLUME_NEEDED,
-        message: format!(
-            "The volume of node {id} is not replaced, because {why}. Move them or add replicas with `chronik topic reassign`, \
-             or delete their topics. To lose their records, annotate the pod with {}=true. To keep the volume, remove {} from \
-             the pod and then from its claim.",
-            names::ACCEPT_DATA_LOSS,
-            names::REPLACE_VOLUME
-        ),
+    lasting.map(|(id, (why, _))| {
+        let start = match state.nodes[&id].vacated_machine() {
+            Some(machine) => format!(
+                "Let its pod run on machine {0} again, which is ready: `kubectl uncordon {0}`. Then move",
+                machine.name
+            ),
+            None => "Move".to_owned(),
+        };
+        Problem {
+            reason: VOLUME_NEEDED,
+            message: format!(
+                "The volume of node {id} is not replaced, because {why}. {start} them or add replicas with `chronik topic \
+                 reassign`, or delete their topics. To lose their records, annotate the pod with {}=true. To keep the volume, \
+                 remove {} from the pod and then from its claim.",
+                names::ACCEPT_DATA_LOSS,
+                names::REPLACE_VOLUME
+            ),
+        }
     })
 }
 

@@ -11,7 +11,9 @@ mod decision;
 mod fill;
 pub mod kinds;
 mod leaders;
+mod lost_machines;
 mod lost_volumes;
+mod machines;
 mod problems;
 mod recommendation;
 mod replicas;
@@ -32,6 +34,9 @@ pub use additional_volumes::LOG_DIRS_VERSION;
 pub use balancing::{BalancingState, RunningRebalance};
 pub use decision::{ClaimRef, Decision, Operation, PodRef, Problem, Step};
 pub use leaders::MAX_ELECTIONS;
+pub use machines::{
+    MACHINE_CORDONED, MACHINE_DOWN, Machine, MachineState, VOLUME_LOST, lost_machine,
+};
 pub use problems::{POD_CANNOT_START, VOLUME_OFFLINE, volumes_cannot_grow};
 pub use state::{
     BrokerReport, ClaimPhase, ClaimState, ClusterMember, ClusterMetadata, ClusterState,
@@ -70,6 +75,7 @@ pub fn decide(state: &ClusterState) -> Decision {
             .or_else(|| roll::replace_dead_pods(state))
             .or_else(|| roll::restore_raft_leader(state))
             .or_else(|| lost_volumes::replace_lost_volumes(state))
+            .or_else(|| lost_machines::replace_volumes(state))
             .or_else(|| scale::cancel_drains(state))
             .or_else(|| scale::drain_dead_nodes(state))
             .or_else(|| roll::replace_outdated_pods(state))
@@ -121,6 +127,7 @@ pub fn decide(state: &ClusterState) -> Decision {
     decision.problems.extend(problems::offline_volumes(state));
     decision.problems.extend(problems::node_without_pool(state));
     decision.problems.extend(problems::lost_voter(state));
+    machines::add_problems(state, &mut decision.problems);
     decision.max_unavailable = max_unavailable(state);
     if decision.max_unavailable == 0 || is_pod_unavailable(state) {
         delete_instead_of_evicting(state, &mut decision.step);

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::balancing::{BalancingState, RunningRebalance};
 use super::decision::{Problem, Step};
 use super::kinds;
+use super::machines::Machine;
 use crate::crd::DeletionPolicy;
 use crate::names;
 
@@ -31,6 +32,8 @@ pub struct ClusterState {
     /// How many nodes should be voters.
     pub desired_voters: usize,
     pub deletion_policy: DeletionPolicy,
+    /// Whether the operator replaces the local volumes of machines that are gone.
+    pub replaces_lost_volumes: bool,
     /// Whether new nodes get a share of the existing partitions.
     pub rebalances: bool,
     /// Nodes for which this operator has asked the brokers to plan moves. The StatefulSets may not say so
@@ -195,6 +198,7 @@ impl NodeState {
     ///
     /// It does not count for a volume that was added after the pod was created. That one is still empty, and
     /// the StatefulSet controller would create its claim again at once, so the first claim would never be next.
+    /// The same goes for a claim without a volume, which may be the new one already.
     pub fn next_lost_claim(&self) -> Option<&ClaimState> {
         let is_pod_marked = self.pod.as_ref().is_some_and(|pod| pod.replace_volume);
         let first = self.claim.as_ref().filter(|claim| !claim.terminating);
@@ -204,7 +208,9 @@ impl NodeState {
             volume == names::DATA_VOLUME || pod.is_none_or(|pod| pod.volumes.contains(volume))
         };
         let lost = self.claims().find(|(volume, claim)| {
-            !claim.terminating && (claim.replace_volume || (are_all_lost && is_used(volume)))
+            let is_new = *volume != names::DATA_VOLUME && claim.phase == ClaimPhase::Pending;
+            let is_included = are_all_lost && is_used(volume) && !is_new;
+            !claim.terminating && (claim.replace_volume || is_included)
         });
         lost.map(|(_, claim)| claim)
     }
@@ -234,9 +240,11 @@ pub struct PodState {
     pub terminating: bool,
     /// Whether Kubernetes finds no machine for the pod.
     pub unschedulable: bool,
-    /// Whether the pod's machine is gone for good: its Kubernetes Node was deleted, or has the taint
+    /// Whether it is terminating, and its machine is off: the Kubernetes Node was deleted, or has the taint
     /// `out-of-service`.
     pub machine_lost: bool,
+    /// The machine that it is on. It is looked up only while the pod is not ready or terminating.
+    pub machine: Option<Machine>,
     /// The zone of the pod's machine.
     pub zone: Option<String>,
     /// Whether a person has marked the pod's volume as lost.
@@ -293,8 +301,10 @@ pub struct ClaimState {
     pub replace_volume: bool,
     /// Whether a person has allowed to replace it even with the only copy of partitions.
     pub accepts_data_loss: bool,
-    /// Whether it had the only copy of partitions when its node last served, after it was marked.
+    /// Whether it had the only copy of partitions when it was last known to be intact, after it was marked.
     pub held: bool,
+    /// The machine of a local volume. It is looked up only while that may be why the pod does not run.
+    pub machine: Option<Machine>,
 }
 
 /// The cluster's metadata, as the Raft leader reports it.
@@ -314,6 +324,8 @@ pub struct ClusterMetadata {
     pub offline: u32,
     /// Those of them that the brokers have listed.
     pub leaderless: Vec<LeaderlessPartition>,
+    /// Partitions with a damaged replica.
+    pub damaged: u32,
     /// Partitions whose leaders still load their records from the object store.
     pub recovering: u32,
     /// What would be lost with each volume that a person has marked, by node.
@@ -337,6 +349,8 @@ pub enum OnlyCopies {
         names: Vec<String>,
         total: usize,
     },
+    /// So many partitions have damaged replicas, and a node that is away may have the intact ones.
+    Damaged(u32),
     /// The brokers did not answer.
     Unknown,
 }
@@ -457,13 +471,39 @@ impl ClusterState {
             .collect()
     }
 
-    /// What would be lost with the marked volume of a node. `None` unless its broker runs and takes part in
-    /// the cluster, which shows that the volume is not lost yet.
-    pub fn only_copies(&self, id: i32) -> Option<&OnlyCopies> {
-        let pod = self.nodes.get(&id)?.pod.as_ref()?;
-        let is_alive = pod.running && self.member(id)?.is_active();
+    /// What would be lost with the marked volume of a node. `None` unless something shows that the volume is
+    /// not lost yet: its broker runs and takes part in the cluster, or its pod was drained off a machine that is
+    /// ready.
+    pub fn only_copies(&self, id: i32) -> Option<OnlyCopies> {
+        let node = self.nodes.get(&id)?;
+        if node.vacated_machine().is_some() {
+            return Some(self.only_copies_of_absent(id));
+        }
+        let is_alive = node.pod.as_ref()?.running && self.member(id)?.is_active();
         let found = self.metadata.as_ref()?.only_copies.get(&id);
-        is_alive.then(|| found.unwrap_or(&OnlyCopies::Nothing))
+        is_alive.then(|| found.cloned().unwrap_or(OnlyCopies::Nothing))
+    }
+
+    /// What may be lost with the volume of a node that does not run. Once it is fenced, the partitions that no
+    /// other node could take over have no leader.
+    pub fn only_copies_of_absent(&self, id: i32) -> OnlyCopies {
+        let is_active = self.member(id).is_some_and(ClusterMember::is_active);
+        let Some(metadata) = self.metadata.as_ref().filter(|_| !is_active) else {
+            return OnlyCopies::Unknown;
+        };
+        let leaderless = metadata.leaderless.iter();
+        let own = leaderless.filter(|it| it.replicas.contains(&id));
+        let names: Vec<String> = own.map(|it| it.name.clone()).collect();
+        if !names.is_empty() {
+            let total = names.len();
+            OnlyCopies::Partitions { names, total }
+        } else if metadata.offline as usize > metadata.leaderless.len() {
+            OnlyCopies::Unknown
+        } else if metadata.damaged > 0 {
+            OnlyCopies::Damaged(metadata.damaged)
+        } else {
+            OnlyCopies::Nothing
+        }
     }
 
     /// Whether a marked volume may have the only copy of partitions, or did when its node last served.
@@ -471,7 +511,7 @@ impl ClusterState {
         let claim = self.nodes.get(&id).and_then(|node| node.claim.as_ref());
         let is_held = claim.is_some_and(|claim| claim.held);
         self.only_copies(id)
-            .map_or(is_held, |it| *it != OnlyCopies::Nothing)
+            .map_or(is_held, |it| it != OnlyCopies::Nothing)
     }
 
     /// Whether a marked volume is kept, because it may have the only copy of partitions.

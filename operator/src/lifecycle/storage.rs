@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 
 use super::decision::{ClaimRef, PodRef, Problem, Step};
 use super::kinds::{SCALE_DOWN, VOLUME_GROWTH, VOLUME_REPLACEMENT};
+use super::lost_machines;
 use super::problems::{
     pool_volume, storage_class_fixed, volumes_cannot_grow, volumes_cannot_shrink,
 };
@@ -119,7 +120,10 @@ pub(super) fn replace_pending_claims(state: &ClusterState) -> Recommendation {
             Some(claim) => claim.phase == ClaimPhase::Pending && claim.terminating,
             None => pod.unschedulable,
         };
-        if pod.volumes.iter().any(is_gone) {
+        // A new pod would bring new claims, before the last of the lost ones is deleted.
+        let has_lost_claim = lost_machines::next_claim(state, *id).is_some()
+            || (state.has_lost_volume(*id) && node.next_lost_claim().is_some());
+        if pod.volumes.iter().any(is_gone) && !has_lost_claim {
             return Recommendation::step(
                 VOLUME_REPLACEMENT,
                 format!("Replacing {}, whose volume claim is gone", pod.name),

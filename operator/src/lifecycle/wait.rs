@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::kinds::{FORM, RECOVER, RESUME, ROLL, SCALE_UP, VOLUME_REPLACEMENT};
 use super::recommendation::Recommendation;
 use super::state::{ClusterMetadata, ClusterState};
+use super::{lost_machines, machines};
 use crate::text::count;
 
 /// Waits until all replicas are in sync.
@@ -71,7 +72,13 @@ pub(super) fn wait_for_node(state: &ClusterState, kind: &'static str, id: i32) -
 }
 
 fn waiting_for_node(state: &ClusterState, id: i32) -> String {
-    let message = format!("Waiting until node {id} is ready");
+    if let Some(message) = lost_machines::wait_message(state, id) {
+        return message;
+    }
+    let message = match machines::cause(state, id) {
+        Some(cause) => format!("Waiting until node {id} is ready: {cause}"),
+        None => format!("Waiting until node {id} is ready"),
+    };
     let node = state.nodes.get(&id).filter(|_| state.has_lost_volume(id));
     match node.and_then(|node| node.pod.as_ref()) {
         Some(pod) if pod.terminating && pod.machine_lost => {

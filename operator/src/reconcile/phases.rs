@@ -101,7 +101,7 @@ async fn run_phases(
     // A broker reads its rack only when it starts, so nothing may delay this.
     let rack_problem = rack_annotations::annotate(context, &observed, memory).await;
     routes::add_routes(context, &mut observed, memory).await;
-    machines::find_lost(context, &observed, memory).await;
+    machines::observe(context, &observed, memory, now).await?;
     let default_image = present_image(&observed).unwrap_or(&context.settings.default_image);
     let identity = match identity::determine(&observed, default_image) {
         Ok(identity) => identity,

@@ -305,7 +305,7 @@ fn the_pool_that_the_manual_adds_has_its_own_spread_over_three_zones() {
 #[test]
 fn the_production_sample_keeps_autoscalers_from_removing_its_machines_as_the_manual_says() {
     let template = production_template();
-    let manual = std::fs::read_to_string(path("docs/kubernetes/operations.md"));
+    let manual = std::fs::read_to_string(path("docs/kubernetes/machines.md"));
     let manual = manual.expect("the page exists");
     for (annotation, value) in [
         ("karpenter.sh/do-not-disrupt", "true"),

@@ -42,6 +42,7 @@ pub(super) fn settled(replicas: i32) -> ClusterState {
         under_replicated: 0,
         offline: 0,
         leaderless: Vec::new(),
+        damaged: 0,
         recovering: 0,
         only_copies: [].into(),
         rebalance: None,
@@ -58,6 +59,7 @@ pub(super) fn settled(replicas: i32) -> ClusterState {
         refused_steps: Vec::new(),
         desired_voters: usize::try_from(replicas.min(3)).expect("a few"),
         deletion_policy: DeletionPolicy::Retain,
+        replaces_lost_volumes: false,
         rebalances: false,
         filled: BTreeSet::new(),
         fills_empty_nodes: false,
@@ -113,6 +115,7 @@ pub(super) fn node(pool: &str, ordinal: i32, id: i32) -> NodeState {
         terminating: false,
         unschedulable: false,
         machine_lost: false,
+        machine: None,
         zone: None,
         replace_volume: false,
         accepts_data_loss: false,
@@ -150,6 +153,7 @@ pub(super) fn claim(volume: &str, pod: &str) -> ClaimState {
         replace_volume: false,
         accepts_data_loss: false,
         held: false,
+        machine: None,
     }
 }
 

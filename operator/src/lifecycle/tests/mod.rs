@@ -6,6 +6,7 @@ mod balancing;
 mod fill;
 mod fixture;
 mod leaders;
+mod machines;
 mod only_copies;
 mod progress;
 mod random;

@@ -6,7 +6,7 @@ use kube::ResourceExt;
 use serde_json::json;
 
 use crate::build::{self, DesiredCluster};
-use crate::lifecycle::{ClusterState, kinds};
+use crate::lifecycle::{ClusterState, kinds, lost_machine};
 use crate::names;
 use crate::reconcile::observe::dereference::ObservedObjects;
 use crate::text::{count, nodes};
@@ -50,7 +50,10 @@ pub(crate) fn cause(
         kinds::RESUME => "spec.suspend is no longer true",
         kinds::VOLUME_GROWTH => "the spec asks for another size of volumes",
         kinds::VOLUME_CHANGE => "the spec asks for other volumes",
-        kinds::VOLUME_REPLACEMENT => "a volume has to be replaced",
+        kinds::VOLUME_REPLACEMENT => {
+            let loss = state.nodes.keys().find_map(|id| lost_machine(state, *id));
+            return Some(loss.unwrap_or_else(|| "a volume has to be replaced".to_owned()));
+        }
         _ => return None,
     };
     Some(text.to_owned())

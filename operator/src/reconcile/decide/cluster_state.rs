@@ -82,7 +82,7 @@ pub(crate) fn cluster_state(
     let PoolNodes {
         nodes,
         other_claims,
-    } = assign_nodes(observed, &pools, identity, responses, &memory.lost_machines);
+    } = assign_nodes(observed, &pools, identity, responses, &memory.machines);
     let status = observed.cluster.status.as_ref();
     let mut conditions = status.iter().flat_map(|status| &status.conditions);
     let auto_elections = spec.config.get("auto.leader.rebalance.enable");
@@ -97,6 +97,7 @@ pub(crate) fn cluster_state(
         refused_steps: memory.refused_steps.problems(),
         desired_voters: usize::try_from(spec.metadata_voters).unwrap_or(1),
         deletion_policy: spec.deletion_policy,
+        replaces_lost_volumes: spec.replace_lost_volumes,
         rebalances: spec.rebalance != Rebalance::Manual,
         filled: memory.filled.clone(),
         fills_empty_nodes: conditions.any(|it| it.type_ == BALANCED && it.reason == EMPTY_NODES),

@@ -4,7 +4,7 @@
 //! node of a removed one. So the pool is taken from the pod, the StatefulSet, the address in the
 //! cluster's metadata, or the volume claim.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
@@ -13,6 +13,7 @@ use kube::ResourceExt;
 use crate::admin::{self, AdminResponses, proto};
 use crate::lifecycle::{NodeState, PoolState};
 use crate::names;
+use crate::reconcile::common::memory::machines::Machines;
 use crate::reconcile::observe::claims::{self, node_id_of_claim, pod_of_claim};
 use crate::reconcile::observe::dereference::{ObservedObjects, ordinal};
 use crate::reconcile::observe::pods::{claim_state, is_newer, pod_state};
@@ -39,13 +40,12 @@ impl<'a, T> PoolObject<'a, T> {
     }
 }
 
-/// `lost_machines` are Kubernetes nodes that are gone for good.
 pub(crate) fn assign_nodes(
     observed: &ObservedObjects,
     pools: &[PoolState],
     identity: &ClusterIdentity,
     responses: &AdminResponses,
-    lost_machines: &BTreeSet<String>,
+    machines: &Machines,
 ) -> PoolNodes {
     let pods: Vec<PoolObject<'_, Pod>> = observed
         .pods
@@ -129,7 +129,9 @@ pub(crate) fn assign_nodes(
             .filter(|node| node.pool == claim.pool.name)
         {
             let stateful_set = observed.stateful_sets.get(&claim.pool.name);
-            let state = claim_state(claim.object, stateful_set, now);
+            let uid = claim.object.uid().unwrap_or_default();
+            let machine = machines.of_claims.get(&uid).cloned();
+            let state = claim_state(claim.object, stateful_set, machine, now);
             match names::split_claim(&state.name) {
                 Some((volume, _)) if volume != names::DATA_VOLUME => {
                     node.additional_claims.insert(volume.to_owned(), state);
@@ -144,14 +146,9 @@ pub(crate) fn assign_nodes(
     for pod in pods {
         let id = pod.pool.node_id(pod.ordinal);
         let report = responses.nodes.get(&id).map(admin::broker_report);
-        let machine = pod
-            .object
-            .spec
-            .as_ref()
-            .and_then(|it| it.node_name.as_ref());
-        let machine_lost = machine.is_some_and(|machine| lost_machines.contains(machine));
+        let machine = machines.of_pods.get(&pod.object.name_any()).cloned();
         if let Some(node) = nodes.get_mut(&id).filter(|node| node.pool == pod.pool.name) {
-            let mut state = pod_state(pod.object, report, machine_lost);
+            let mut state = pod_state(pod.object, report, machine);
             // The mark was for a former claim, which this one has replaced.
             let claim = claims_by_node.get(&id);
             state.replace_volume &= claim.is_none_or(|claim| !is_newer(*claim, pod.object));

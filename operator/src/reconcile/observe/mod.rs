@@ -8,7 +8,7 @@
 //! - [`racks`]: the zones of Kubernetes nodes
 //! - [`addresses`]: the addresses of external listeners
 //! - [`pods`]: pods and volume claims in the terms of the lifecycle
-//! - [`machines`]: Kubernetes nodes that are gone for good
+//! - [`machines`]: the machines of pods that don't serve, and of their local volumes
 //! - [`brokers`]: the answers of the brokers
 
 pub(super) mod addresses;

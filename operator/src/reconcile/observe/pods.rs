@@ -11,20 +11,22 @@ use super::addresses::awaits_addresses;
 use super::dereference::claim_size;
 use super::racks::annotated_rack;
 use super::volumes::{as_template, claim_templates};
-use crate::lifecycle::{BrokerReport, ClaimPhase, ClaimState, PodState};
+use crate::lifecycle::{BrokerReport, ClaimPhase, ClaimState, Machine, PodState};
 use crate::names;
-
-/// Whether a person has marked the volume as lost.
-pub(crate) fn has_lost_volume(annotations: &BTreeMap<String, String>) -> bool {
-    is_true(annotations, names::REPLACE_VOLUME)
-}
 
 fn is_true(annotations: &BTreeMap<String, String>, name: &str) -> bool {
     annotations.get(name).is_some_and(|value| value == "true")
 }
 
-/// `machine_lost` says whether the pod's machine is gone for good. The pod's status is then outdated.
-pub(crate) fn pod_state(pod: &Pod, report: Option<BrokerReport>, machine_lost: bool) -> PodState {
+/// `machine` is the pod's, if it was looked up.
+pub(crate) fn pod_state(
+    pod: &Pod,
+    report: Option<BrokerReport>,
+    machine: Option<Machine>,
+) -> PodState {
+    let terminating = pod.metadata.deletion_timestamp.is_some();
+    // The pod's status is outdated then.
+    let machine_lost = terminating && machine.as_ref().is_some_and(Machine::is_off);
     let status = pod.status.as_ref();
     let phase = status.and_then(|status| status.phase.as_deref());
     let has_condition = |kind: &str, value: &str| {
@@ -41,11 +43,12 @@ pub(crate) fn pod_state(pod: &Pod, report: Option<BrokerReport>, machine_lost: b
         ended: matches!(phase, Some("Failed" | "Succeeded")),
         volumes: pod_volumes(pod),
         in_sync: pod.labels().contains_key(names::IN_SYNC),
-        terminating: pod.metadata.deletion_timestamp.is_some(),
+        terminating,
         unschedulable: has_condition("PodScheduled", "False"),
         machine_lost,
+        machine,
         zone: annotated_rack(pod),
-        replace_volume: has_lost_volume(pod.annotations()),
+        replace_volume: is_true(pod.annotations(), names::REPLACE_VOLUME),
         accepts_data_loss: is_true(pod.annotations(), names::ACCEPT_DATA_LOSS),
         awaits_addresses: awaits_addresses(pod),
         start_error: start_error(pod),
@@ -142,10 +145,11 @@ pub(crate) fn claim_phase(claim: &PersistentVolumeClaim) -> ClaimPhase {
     }
 }
 
-/// `stateful_set` is the present one of the claim's pool.
+/// `stateful_set` is the present one of the claim's pool, and `machine` that of a local volume.
 pub(crate) fn claim_state(
     claim: &PersistentVolumeClaim,
     stateful_set: Option<&StatefulSet>,
+    machine: Option<Machine>,
     now: Timestamp,
 ) -> ClaimState {
     let capacity = claim
@@ -165,9 +169,10 @@ pub(crate) fn claim_state(
         size: claim_size(claim).unwrap_or_default(),
         capacity: capacity.map(|size| size.0.clone()),
         terminating: claim.metadata.deletion_timestamp.is_some(),
-        replace_volume: has_lost_volume(claim.annotations()),
+        replace_volume: is_true(claim.annotations(), names::REPLACE_VOLUME),
         accepts_data_loss: is_true(claim.annotations(), names::ACCEPT_DATA_LOSS),
         held: is_true(claim.annotations(), names::HELD),
+        machine,
     }
 }
 

@@ -3,17 +3,20 @@
 use std::cmp::Reverse;
 
 use jiff::{SignedDuration, Timestamp};
-use k8s_openapi::api::core::v1::{Pod, PodCondition};
+use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::events::v1::Event;
 use kube::ResourceExt;
 use kube::api::{Api, ListParams};
 
-use crate::lifecycle::Problem;
+use crate::lifecycle::{MachineState, Problem};
 use crate::names;
 use crate::reconcile::common::context::Context;
 use crate::reconcile::common::memory::ClusterMemory;
+use crate::reconcile::common::memory::machines::Machines;
 use crate::reconcile::common::reasons::{FAILED_CREATE, FAILED_SCHEDULING};
 use crate::reconcile::observe::dereference::ObservedObjects;
+use crate::reconcile::observe::machines::condition;
+use crate::reconcile::observe::pods::pod_volumes;
 
 /// How often the events about a StatefulSet are read while it lacks pods.
 const READ_INTERVAL: SignedDuration = SignedDuration::from_secs(10);
@@ -29,28 +32,19 @@ pub(crate) async fn problems(
     let not_created = not_created(context, observed, memory, now).await;
     not_created
         .into_iter()
-        .chain(not_scheduled(observed))
+        .chain(not_scheduled(observed, &memory.machines))
         .collect()
 }
 
-fn not_scheduled(observed: &ObservedObjects) -> Option<Problem> {
-    let reason = |pod: &Pod| {
-        let conditions = pod.status.as_ref()?.conditions.as_ref()?;
-        let find = |kind: &str, status: &str| {
-            let is_it = |it: &&PodCondition| it.type_ == kind && it.status == status;
-            conditions.iter().find(is_it)
-        };
-        if find("Ready", "True").is_some() {
+fn not_scheduled(observed: &ObservedObjects, machines: &Machines) -> Option<Problem> {
+    let mut waiting = observed.pods.iter().filter_map(|pod| {
+        if pod.metadata.deletion_timestamp.is_some() || condition(pod, "Ready", "True").is_some() {
             return None;
         }
-        find("PodScheduled", "False")?.message.clone()
-    };
-    let mut waiting = observed
-        .pods
-        .iter()
-        .filter(|pod| pod.metadata.deletion_timestamp.is_none())
-        .filter_map(|pod| Some((pod.name_any(), reason(pod)?)));
-    let (pod, why) = waiting.next()?;
+        let why = condition(pod, "PodScheduled", "False")?.message.as_ref()?;
+        Some((pod.name_any(), why, advice(observed, machines, pod)?))
+    });
+    let (pod, why, advice) = waiting.next()?;
     let others = match waiting.count() {
         0 => String::new(),
         others => format!(" (and {others} more)"),
@@ -58,10 +52,44 @@ fn not_scheduled(observed: &ObservedObjects) -> Option<Problem> {
     Some(Problem {
         reason: FAILED_SCHEDULING,
         message: format!(
-            "Pod {pod}{others} can't be scheduled: {}. Add or free machines, or correct the pool in the spec.",
+            "Pod {pod}{others} can't be scheduled: {}. {advice}",
             why.trim_end_matches('.')
         ),
     })
+}
+
+/// What helps a pod that fits on no machine. `None` if something is wrong with the machine of its local volume,
+/// which the lifecycle reports.
+fn advice(observed: &ObservedObjects, machines: &Machines, pod: &Pod) -> Option<String> {
+    const USUAL: &str = "Add or free machines, or correct the pool in the spec.";
+    let annotate = format!("annotate the pod with {}=true", names::REPLACE_VOLUME);
+    if let Some(refusal) = machines.refusals.get(&pod.name_any()) {
+        let option = if observed.cluster.spec.replace_lost_volumes {
+            ", so spec.replaceLostVolumes has no effect"
+        } else {
+            ""
+        };
+        return Some(format!(
+            "{USUAL} If it has a local volume whose machine is gone, {annotate}. The operator may not read Kubernetes nodes \
+             and persistent volumes to find that out{option}: {}.",
+            refusal.trim_end_matches('.')
+        ));
+    }
+    let machine_of = |volume: String| {
+        let claim = observed
+            .all_claims
+            .get(&names::claim(&volume, &pod.name_any()))?;
+        machines.of_claims.get(&claim.uid()?)
+    };
+    match pod_volumes(pod).into_iter().find_map(machine_of) {
+        None => Some(USUAL.to_owned()),
+        Some(machine) if machine.state == MachineState::Ready => Some(format!(
+            "Only machine {} has its local volume. Let the pod run there, or correct the pool in the spec. To move it to \
+             another machine with an empty volume, {annotate}.",
+            machine.name
+        )),
+        Some(_) => None,
+    }
 }
 
 /// A missing pod that the StatefulSet controller failed to create. Only its events say why.

@@ -10,9 +10,10 @@ pub(super) struct Path {
 }
 
 impl Path {
-    /// The path of an object in the namespace `default`. Kubernetes nodes have no namespace.
+    /// The path of an object in the namespace `default`. Kubernetes nodes and persistent volumes have none.
     pub(super) fn of(plural: &str, name: &str) -> Self {
-        let namespace = if plural == "nodes" { "" } else { "default" };
+        let is_global = matches!(plural, "nodes" | "persistentvolumes");
+        let namespace = if is_global { "" } else { "default" };
         Self::within(namespace, plural, name)
     }
 

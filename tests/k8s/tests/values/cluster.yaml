@@ -64,6 +64,7 @@ backup: {enabled: false, interval: 1m, retention: 7d}
 restore: {backup: latest, readOnly: true}
 image: registry.example/chronik:1.2.3
 deletionPolicy: Delete
+replaceLostVolumes: true
 rebalance: Continuous
 balancing: {tolerancePercent: 20, throttleBytesPerSecond: 104857600, maxMoves: 4}
 inheritedMetadata: {labels: {team: platform}, annotations: {example.org/owner: platform}}

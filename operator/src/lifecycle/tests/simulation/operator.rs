@@ -93,6 +93,7 @@ impl Simulation {
             under_replicated: 0,
             offline: 0,
             leaderless: Vec::new(),
+            damaged: 0,
             recovering: 0,
             only_copies: [].into(),
             rebalance: self.is_rebalancing.then(|| RunningRebalance {

@@ -7,7 +7,9 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::deadline::is_reported;
 use crate::crd::ChronikCluster;
-use crate::lifecycle::{POD_CANNOT_START, Problem, VOLUME_OFFLINE};
+use crate::lifecycle::{
+    MACHINE_CORDONED, MACHINE_DOWN, POD_CANNOT_START, Problem, VOLUME_LOST, VOLUME_OFFLINE,
+};
 use crate::reconcile::common::reasons::{
     FAILED_CREATE, FAILED_SCHEDULING, FORMER_OBJECT, RESTORE_FAILED,
 };
@@ -23,8 +25,10 @@ fn grace_period(reason: &str) -> Option<SignedDuration> {
         POD_CANNOT_START | RESTORE_FAILED | FAILED_CREATE | FORMER_OBJECT | VOLUME_OFFLINE => {
             Some(SignedDuration::from_mins(1))
         }
-        // An autoscaler may add a machine.
-        FAILED_SCHEDULING => Some(SignedDuration::from_mins(10)),
+        // A machine may restart, and its kubelet register again.
+        MACHINE_DOWN | VOLUME_LOST => Some(SignedDuration::from_mins(1)),
+        // An autoscaler may add a machine, and a drained one may be uncordoned after its maintenance.
+        FAILED_SCHEDULING | MACHINE_CORDONED => Some(SignedDuration::from_mins(10)),
         _ => None,
     }
 }

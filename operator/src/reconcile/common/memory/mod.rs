@@ -3,11 +3,13 @@
 //! - [`balance_check`]: when the brokers last checked their load
 //! - [`deadline`]: when an operation has last made progress
 //! - [`grace_period`]: since when transient problems exist
+//! - [`machines`]: the machines of pods that don't serve, and since when they are missing
 //! - [`refused_steps`]: the steps that are not retried for a while
 
 pub(crate) mod balance_check;
 pub(crate) mod deadline;
 pub(crate) mod grace_period;
+pub(crate) mod machines;
 pub(crate) mod refused_steps;
 
 use std::collections::{BTreeSet, HashMap};
@@ -21,6 +23,7 @@ use crate::lifecycle::Problem;
 use balance_check::BalanceCheck;
 use deadline::Progress;
 use grace_period::TransientProblems;
+use machines::Machines;
 use refused_steps::RefusedSteps;
 
 /// All of it is dispensable: a restarted operator finds it out again.
@@ -58,8 +61,7 @@ pub(crate) struct ClusterMemory {
     pub(crate) machine_addresses: HashMap<String, (Timestamp, Vec<NodeAddress>)>,
     /// The kinds of routes that the cluster neither needs nor has.
     pub(crate) unused_routes: BTreeSet<Kind>,
-    /// Kubernetes nodes that are gone for good, as far as a volume waits for that.
-    pub(crate) lost_machines: BTreeSet<String>,
+    pub(crate) machines: Machines,
     /// Whether the volumes of a storage class can grow, and when that was read.
     pub(crate) expandable: HashMap<String, (Timestamp, bool)>,
     /// Why the API server refused larger volumes, and when, by pool and volume.

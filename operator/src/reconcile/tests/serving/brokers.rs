@@ -26,6 +26,8 @@ pub(super) struct FakeCluster {
     pub(super) stop: Option<i32>,
     /// The partitions of the topic `orders` that have no leader.
     pub(super) offline: Vec<i32>,
+    /// The replicas of each of them.
+    pub(super) replicas_of_offline: Vec<i32>,
     /// Whether preferred leaders can't be elected.
     pub(super) refuses_elections: bool,
     /// How many moves would balance the load.
@@ -169,6 +171,7 @@ impl FakeCluster {
         let partition = |partition: &i32| proto::UnhealthyPartition {
             topic: "orders".to_owned(),
             partition: *partition,
+            replicas: self.replicas_of_offline.clone(),
             ..proto::UnhealthyPartition::default()
         };
         proto::ListUnhealthyPartitionsResponse {

@@ -3,6 +3,7 @@
 mod admission;
 mod balancing;
 mod brokers;
+mod machines;
 mod object_storage;
 mod on_call;
 mod permissions;

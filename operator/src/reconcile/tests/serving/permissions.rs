@@ -140,6 +140,9 @@ async fn the_operator_has_the_permissions_that_it_uses_and_no_others() {
         create_and_delete_each_kind().await,
         change_volumes().await,
         roll_with_an_offline_partition().await,
+        super::machines::with_deleted_machine(json!({}))
+            .await
+            .server,
     ];
     let mut needed: BTreeSet<String> = OF_ADMISSION.map(str::to_owned).into();
     needed.extend(servers.iter().flat_map(ApiServer::needed_permissions));

@@ -1,0 +1,145 @@
+//! `spec.replaceLostVolumes`: replaces the local volumes of a machine that is gone.
+//!
+//! Nothing is marked. Each claim is deleted only if all guards allow it at that moment, so a machine that
+//! returns, or another node that fails, ends a replacement that has begun.
+
+use super::decision::{PodRef, Step};
+use super::kinds::VOLUME_REPLACEMENT;
+use super::lost_volumes::{VOLUME_NEEDED, describe_only_copies};
+use super::machines::{Machine, MachineState, lost_machine, needs_volume};
+use super::recommendation::Recommendation;
+use super::state::{ClaimPhase, ClaimState, ClusterState, NodeState, OnlyCopies, PodState};
+use crate::names;
+use crate::text::nodes;
+
+/// Why a volume is not replaced now.
+enum Guard {
+    /// It is replaced once this has happened.
+    Until(String),
+    /// It is kept for this reason, which may last.
+    Because(String),
+}
+
+pub(super) fn replace_volumes(state: &ClusterState) -> Recommendation {
+    let ids = state.nodes.keys().filter(|_| state.replaces_lost_volumes);
+    ids.fold(Recommendation::Nothing, |first, id| {
+        first.or_else(|| recommend(state, *id).unwrap_or(Recommendation::Nothing))
+    })
+}
+
+fn recommend(state: &ClusterState, id: i32) -> Option<Recommendation> {
+    let node = &state.nodes[&id];
+    let pod = node.pod.as_ref()?;
+    let Some(claim) = next_claim(state, id) else {
+        return release_claims(id, node, pod);
+    };
+    let loss = lost_machine(state, id)?;
+    Some(match guard(state, id, pod) {
+        None => Recommendation::step(
+            VOLUME_REPLACEMENT,
+            format!("Deleting the volume claim {}: {loss}", claim.name),
+            Step::DeleteClaim(claim.into()),
+        ),
+        Some(Guard::Until(event)) => {
+            Recommendation::in_progress(VOLUME_REPLACEMENT, waiting(&loss, &event))
+        }
+        Some(Guard::Because(why)) => {
+            let message = format!(
+                "The operator does not replace a volume, because {why}: {loss}. Bring the machine back if you can. To give \
+                 the volume up with all that only it has, annotate pod {} with {}=true.",
+                pod.name,
+                names::REPLACE_VOLUME
+            );
+            Recommendation::problem(VOLUME_REPLACEMENT, VOLUME_NEEDED, message)
+        }
+    })
+}
+
+fn waiting(loss: &str, event: &str) -> String {
+    format!("Waiting to replace a volume until {event}: {loss}")
+}
+
+/// What the replacement of a node's volume waits for.
+pub(super) fn wait_message(state: &ClusterState, id: i32) -> Option<String> {
+    next_claim(state, id)?;
+    match guard(state, id, state.nodes[&id].pod.as_ref()?)? {
+        Guard::Until(event) => Some(waiting(&lost_machine(state, id)?, &event)),
+        Guard::Because(_) => None,
+    }
+}
+
+fn is_lost(claim: &ClaimState) -> bool {
+    claim.machine.as_ref().is_some_and(Machine::is_missing)
+}
+
+/// The next claim that the operator wants to delete. The other volumes are of no use without the first one,
+/// which has the metadata. That one goes last, so that it shows until the end what is to be done.
+pub(super) fn next_claim(state: &ClusterState, id: i32) -> Option<&ClaimState> {
+    let node = state.nodes.get(&id)?;
+    if !state.replaces_lost_volumes || !needs_volume(state, id) {
+        return None;
+    }
+    let first = node.claim.as_ref();
+    let are_all_lost = first.is_some_and(|it| is_lost(it) && !it.terminating);
+    node.claims().map(|(_, claim)| claim).find(|claim| {
+        let has_volume = claim.phase != ClaimPhase::Pending && !claim.terminating;
+        has_volume && (are_all_lost || is_lost(claim))
+    })
+}
+
+/// A pod that is on a machine keeps its deleted claims from going.
+fn release_claims(id: i32, node: &NodeState, pod: &PodState) -> Option<Recommendation> {
+    let holds_claim = node.claims().any(|(_, it)| it.terminating && is_lost(it));
+    (holds_claim && !pod.running && !pod.terminating).then(|| {
+        Recommendation::step(
+            VOLUME_REPLACEMENT,
+            format!("Replacing {}", pod.name),
+            Step::ReplaceDead(vec![PodRef::unchanged(id, pod)]),
+        )
+    })
+}
+
+fn guard(state: &ClusterState, id: i32, pod: &PodState) -> Option<Guard> {
+    let mut machines = state.nodes[&id]
+        .claims()
+        .filter_map(|(_, claim)| claim.machine.as_ref());
+    if machines.any(|it| it.state == MachineState::Missing) {
+        let event = "its machine has had a minute to return";
+        return Some(Guard::Until(event.to_owned()));
+    }
+    if pod.running || pod.terminating {
+        let event = format!("Kubernetes has removed pod {}", pod.name);
+        return Some(Guard::Until(event));
+    }
+    let Some(metadata) = &state.metadata else {
+        let why = "there is no Raft leader to say whether other nodes have its partitions";
+        return Some(Guard::Because(why.to_owned()));
+    };
+    let copies = state.only_copies_of_absent(id);
+    if let Some(why) = describe_only_copies(&copies) {
+        return Some(Guard::Because(why));
+    }
+    if copies == OnlyCopies::Unknown {
+        let event = "the brokers confirm that other nodes have its partitions";
+        return Some(Guard::Until(event.to_owned()));
+    }
+    let mut away = state.down();
+    away.insert(id);
+    let is_beyond_return =
+        |other: &i32| next_claim(state, *other).is_some() || state.has_lost_volume(*other);
+    // Among them is the node whose volume was replaced last.
+    if let Some(other) = away.iter().find(|it| !is_beyond_return(it)) {
+        return Some(Guard::Until(format!("node {other} is back")));
+    }
+    // So many machines rarely fail at once. More likely a zone is cut off, or the Nodes were deleted by mistake.
+    if away.len() > 1 && away.len() * 3 >= metadata.members.len() {
+        let away = nodes(&Vec::from_iter(away));
+        let why = format!("a third of the nodes or more are away ({away})");
+        return Some(Guard::Because(why));
+    }
+    let mut serving = metadata.members.iter().filter(|(_, it)| it.is_active());
+    let (other, _) = serving.find(|(_, it)| it.out_of_sync > it.adding)?;
+    Some(Guard::Until(format!(
+        "the replicas of node {other} are in sync"
+    )))
+}
