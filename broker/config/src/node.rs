@@ -336,8 +336,8 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
         name: "broker_rack_file",
         default: "",
         documentation: "Replaces `broker.rack`: file that contains the name of the rack, or a space if there is none. \
-                        It is read when the node registers. If it is missing or empty, the node waits for it for ten \
-                        seconds, and has no rack then.",
+                        If it is missing or empty at the start, the node waits for it for ten seconds, and then keeps \
+                        its last rack. From cluster version 6 on, changes take effect without a restart.",
         synonyms: &[],
     },
     NodeSetting {

@@ -274,6 +274,13 @@ pub enum Command {
         node: NodeId,
         max: u32,
     },
+    /// Changes the rack of a running node. No replica moves.
+    SetRack {
+        node: NodeId,
+        /// The node's registration. An older registration is refused.
+        epoch: BrokerEpoch,
+        rack: Option<String>,
+    },
     /// Gives the operator lease to `holder`. Returns the lease's epoch.
     AcquireOperatorLease {
         /// The holder's name, for display only.
@@ -368,6 +375,7 @@ impl Command {
             }) => ClusterVersion::INTEGRITY,
             Self::ReserveSchemaIds(_)
             | Self::SetReplicaLimit { .. }
+            | Self::SetRack { .. }
             | Self::DegradeNode { .. }
             | Self::EndDegradation { .. } => ClusterVersion::SELF_HEALING,
             Self::UpdateFeatures(_) => ClusterVersion::COORDINATORS,

@@ -91,7 +91,7 @@ pub struct Node {
     /// The address of Raft and of the admin service. `None` for a standalone node, which serves
     /// neither.
     pub grpc: Option<Endpoint>,
-    /// The setting `broker.rack`.
+    /// The setting `broker.rack`, or the content of `broker_rack_file`.
     pub rack: Option<String>,
     /// The version of the node's software.
     pub version: String,

@@ -12,7 +12,7 @@
 //! - `raft_group` forms the Raft group, or joins it; `restore` lets it begin from a backup.
 //! - `storage` opens the message WAL and the logs of each data directory, and `maintenance` runs their
 //!   background work.
-//! - `rack` finds out in which rack the node is.
+//! - `rack` finds out in which rack the node is, and follows its rack file.
 //! - `lifecycle` registers the node, sends heartbeats, and hands over its duties at shutdown.
 //! - `health` gives the heartbeats the state of the disks and links, and `withdrawal` sends clients away.
 //! - `upgrade` raises the cluster version of a standalone node, and the format of the data directory.
@@ -285,6 +285,7 @@ impl Planes {
             restore::check_not_restoring(&raft.image())?;
         }
         let logs = storage.logs.clone();
+        let rack = rack.or_registered(&raft.image(), local_node.node);
         let registration =
             lifecycle::registration(&dir, &settings, &advertised_addr, &addresses, rack);
         let epoch = lifecycle::register(
@@ -319,6 +320,7 @@ impl Planes {
         });
 
         timekeeping::save_known_time(clock.clone(), &dir, &mut registration_tasks);
+        rack::follow_rack_file(raft.clone(), &settings, epoch, &mut registration_tasks);
 
         let mut publisher =
             EndpointPublisher::new(raft.clone(), settings.config(), epoch, endpoints);

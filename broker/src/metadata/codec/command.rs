@@ -109,6 +109,11 @@ fn command_from(message: proto::Command) -> Result<Command, DecodeError> {
             node: message.node.try_into()?,
             max: message.max,
         },
+        Kind::SetRack(message) => Command::SetRack {
+            node: message.node.try_into()?,
+            epoch: message.epoch.try_into()?,
+            rack: message.rack,
+        },
         Kind::ReserveSchemaIds(message) => Command::ReserveSchemaIds(message.highest),
         Kind::AllocateProducerIds(message) => Command::AllocateProducerIds {
             node: message.node.try_into()?,
@@ -357,6 +362,11 @@ fn kind_of(command: &Command) -> proto::command::Kind {
         &Command::SetReplicaLimit { node, max } => Kind::SetReplicaLimit(proto::ReplicaLimit {
             node: node.get(),
             max,
+        }),
+        Command::SetRack { node, epoch, rack } => Kind::SetRack(proto::SetRack {
+            node: node.get(),
+            epoch: epoch.get(),
+            rack: rack.clone(),
         }),
         &Command::ReserveSchemaIds(highest) => {
             Kind::ReserveSchemaIds(proto::ReserveSchemaIds { highest })

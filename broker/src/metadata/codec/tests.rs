@@ -170,6 +170,11 @@ fn of_the_cluster() -> Vec<Command> {
             node: NodeId::new(3),
             max: 5000,
         },
+        Command::SetRack {
+            node: NodeId::new(3),
+            epoch: BrokerEpoch::new(300),
+            rack: Some("b".to_owned()),
+        },
     ]
 }
 

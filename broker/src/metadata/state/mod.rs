@@ -181,6 +181,7 @@ impl State {
                 skipped,
             } => self.allocate_producer_ids(node, epoch, skipped),
             Command::SetReplicaLimit { node, max } => self.set_replica_limit(node, max),
+            Command::SetRack { node, epoch, rack } => self.set_rack(node, epoch, rack),
             Command::ReserveSchemaIds(highest) => Ok(self.reserve_schema_ids(highest)),
             Command::AcquireOperatorLease { holder } => Ok(self.acquire_operator_lease(holder)),
             Command::SetClusterVersion(version) => self.set_cluster_version(version),

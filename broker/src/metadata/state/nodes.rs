@@ -126,6 +126,17 @@ impl State {
         Ok(Outcome::Done)
     }
 
+    pub(super) fn set_rack(
+        &mut self,
+        id: NodeId,
+        epoch: BrokerEpoch,
+        rack: Option<String>,
+    ) -> Result<Outcome, Refused> {
+        self.registered(id, epoch)?;
+        self.update_node(id, |node| node.rack = rack);
+        Ok(Outcome::Done)
+    }
+
     pub(super) fn fence_node(
         &mut self,
         id: NodeId,
