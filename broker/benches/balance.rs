@@ -20,6 +20,7 @@ fn cluster(nodes: i32, replicas: i32, rng: &mut StdRng) -> ClusterLoad {
         id: NodeId::new(id),
         rack: Some((id % RACKS).to_string()),
         space: None,
+        max_replicas: None,
         takes_part: true,
     };
     let used_in_rack = nodes * 9 / 10 / RACKS;

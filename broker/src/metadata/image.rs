@@ -326,12 +326,16 @@ impl Image {
     /// A topic's `min.insync.replicas`: the topic's dynamic setting, or else the dynamic default of
     /// the brokers, or else 1. The partition's leader must use the same value.
     pub fn min_insync_replicas(&self, topic: &Arc<str>) -> usize {
-        let setting = |resource| {
-            self.config(&resource, MIN_INSYNC_REPLICAS)
-                .and_then(|value| value.trim().parse().ok())
-        };
-        setting(ConfigResource::Topic(Arc::clone(topic)))
-            .or_else(|| setting(ConfigResource::BrokerDefault))
+        let resource = ConfigResource::Topic(Arc::clone(topic));
+        self.min_insync_replicas_with(self.config(&resource, MIN_INSYNC_REPLICAS))
+    }
+
+    /// The same for a topic that has this value as its own setting.
+    pub(super) fn min_insync_replicas_with(&self, own: Option<&str>) -> usize {
+        let parse = |value: &str| value.trim().parse::<usize>().ok();
+        let default = || self.config(&ConfigResource::BrokerDefault, MIN_INSYNC_REPLICAS);
+        own.and_then(parse)
+            .or_else(|| default().and_then(parse))
             .unwrap_or(1)
     }
 

@@ -21,6 +21,7 @@
 //! - `backup_check`: what the last check of the backups has found
 //! - [`mirror`]: the topics that copy another cluster
 //! - [`codec`] and [`snapshot`]: the encoding of commands and of the whole state
+//! - [`spread`]: the rule by which replicas are spread over racks
 //! - [`safety`], [`placement`] and [`fill`]: decisions that are made before a command is proposed
 //! - [`balance`] and [`rebalance`]: a plan that balances the load, and its state while it is executed
 //! - [`heartbeat`] and [`controller`]: failure detection, elections and drains
@@ -68,6 +69,7 @@ pub mod replication_quota;
 pub mod restore;
 pub mod safety;
 pub mod snapshot;
+pub mod spread;
 pub mod state;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

@@ -5,12 +5,14 @@
 //! calls this, and `apply` checks the result.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use chronik_base::ids::NodeId;
 
 use super::degradation::MIN_COPIES;
 use super::heartbeat::FullDisks;
-use super::image::Image;
+use super::image::{Image, MIN_INSYNC_REPLICAS};
+use super::spread::{Fit, Racks, Standing};
 use super::topology::Node;
 
 /// The most partitions that one request can create.
@@ -33,6 +35,38 @@ pub enum PlacementError {
     NoReplicas,
 }
 
+/// The number of replicas of new partitions, and how many of them must be in sync for `acks=all`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Replication {
+    pub factor: usize,
+    pub min_insync: usize,
+}
+
+impl Replication {
+    /// For a topic whose settings are in the image.
+    pub fn of_topic(image: &Image, topic: &Arc<str>, factor: usize) -> Self {
+        let min_insync = image.min_insync_replicas(topic);
+        Self { factor, min_insync }
+    }
+
+    /// For a topic that will have these settings, by name.
+    pub fn of_new_topic<'a>(
+        image: &Image,
+        mut settings: impl Iterator<Item = (&'a str, &'a str)>,
+        factor: usize,
+    ) -> Self {
+        let own = settings.find(|(name, _)| *name == MIN_INSYNC_REPLICAS);
+        let min_insync = image.min_insync_replicas_with(own.map(|(_, value)| value));
+        Self { factor, min_insync }
+    }
+
+    /// For partitions that need only their leader.
+    pub fn without_minimum(factor: usize) -> Self {
+        let min_insync = 1;
+        Self { factor, min_insync }
+    }
+}
+
 /// Places the replicas of new partitions on the nodes of a cluster, as [`place`] does.
 ///
 /// Nodes that await addresses get their share, because the placement outlasts that wait, and another
@@ -41,35 +75,32 @@ pub fn place_in(
     image: &Image,
     full_disks: &FullDisks,
     partitions: usize,
-    replication_factor: usize,
+    replication: Replication,
     start: usize,
 ) -> Result<Vec<Vec<NodeId>>, PlacementError> {
-    let avoiding = |avoided: &FullDisks| {
-        place(
-            image.nodes_for_replicas(),
-            avoided,
-            partitions,
-            replication_factor,
-            start,
-        )
-    };
     let mut avoided = full_disks.clone();
     let nodes = image.nodes_for_replicas().count().max(1);
-    let share = (partitions * replication_factor).div_ceil(nodes);
+    let share = (partitions * replication.factor).div_ceil(nodes);
     avoided.extend(image.nodes_without_room(share as u64));
     // With more replicas, an ISR can do without a degraded node.
-    if replication_factor <= MIN_COPIES {
+    if replication.factor <= MIN_COPIES {
         avoided.extend(image.degraded_nodes().map(|(node, _)| node));
     }
-    let mut placed = avoiding(&avoided)?;
+    let ring = Ring::new(image.nodes_for_replicas(), |node| standing(node, &avoided));
+    let mut placed = ring.place(partitions, replication, start)?;
     if image.awaiting_addresses.is_empty() {
         return Ok(placed);
     }
-    avoided.extend(image.awaiting_addresses.iter().copied());
-    let can_lead = |node: &NodeId| {
-        !avoided.contains(node) && image.candidate(*node).is_some_and(|it| !it.stopping)
+    let without_addresses = |node: &Node| {
+        let mut standing = standing(node, &avoided);
+        standing.is_away |= image.awaits_addresses(node.id);
+        standing
     };
-    for (replicas, around) in placed.iter_mut().zip(avoiding(&avoided)?) {
+    let can_lead =
+        |node: &NodeId| (image.node(*node)).is_some_and(|it| without_addresses(it).is_ready());
+    let ring = Ring::new(image.nodes_for_replicas(), without_addresses);
+    let around = ring.place(partitions, replication, start)?;
+    for (replicas, around) in placed.iter_mut().zip(around) {
         if !replicas.iter().any(can_lead) && around.iter().any(can_lead) {
             *replicas = around;
         }
@@ -80,8 +111,9 @@ pub fn place_in(
 /// Places the replicas of `partitions` new partitions on these nodes.
 ///
 /// Leaders are spread evenly over the nodes that are alive. Followers go to racks without a replica
-/// first. Nodes that are fenced or stopping, or whose disks are full, get replicas only if there are
-/// too few others. Fenced nodes never lead, the others only if no other node is alive.
+/// first, also to nodes that are fenced or stopping, as long as enough others are left for `acks=all`.
+/// Otherwise such nodes, and those whose disks are full, get replicas only if there are too few others.
+/// Fenced nodes never lead, the others only if no other node is alive.
 ///
 /// `start` rotates the order of the nodes. Choose it at random, so that small topics don't all start
 /// at the same node.
@@ -92,33 +124,98 @@ pub fn place<'a>(
     replication_factor: usize,
     start: usize,
 ) -> Result<Vec<Vec<NodeId>>, PlacementError> {
-    let is_available =
-        |node: &&Node| !node.fenced && !node.stopping && !full_disks.contains(&node.id);
-    let (available, reserve): (Vec<&Node>, Vec<&Node>) = nodes.partition(is_available);
-    // A node that is stopping, or has a full disk, is better than none.
-    let (available, reserve): (Vec<&Node>, Vec<&Node>) = if available.is_empty() {
-        reserve.into_iter().partition(|node| !node.fenced)
-    } else {
-        (available, reserve)
-    };
-    let count = available.len() + reserve.len();
-    if replication_factor == 0 {
-        return Err(PlacementError::NoReplicas);
+    let replication = Replication::without_minimum(replication_factor);
+    Ring::new(nodes, |node| standing(node, full_disks)).place(partitions, replication, start)
+}
+
+fn standing(node: &Node, avoided: &FullDisks) -> Standing {
+    Standing {
+        is_away: node.fenced || node.stopping,
+        is_avoided: avoided.contains(&node.id),
     }
-    if available.is_empty() {
-        return Err(PlacementError::AllFenced);
+}
+
+/// The nodes in the order in which they get replicas.
+struct Ring<'a> {
+    /// Those that can lead come first, and then the reserve.
+    nodes: Vec<(&'a Node, Standing)>,
+    leaders: usize,
+    racks: Racks,
+}
+
+impl<'a> Ring<'a> {
+    fn new(nodes: impl Iterator<Item = &'a Node>, standing: impl Fn(&Node) -> Standing) -> Self {
+        let (leaders, reserve): (Vec<&Node>, Vec<&Node>) =
+            nodes.partition(|node| standing(node).is_ready());
+        // A node that is stopping, or has a full disk, is better than none.
+        let (leaders, reserve): (Vec<&Node>, Vec<&Node>) = if leaders.is_empty() {
+            reserve.into_iter().partition(|node| !node.fenced)
+        } else {
+            (leaders, reserve)
+        };
+        let (leaders, reserve) = (interleave_racks(&leaders), interleave_racks(&reserve));
+        let all = leaders.iter().chain(&reserve);
+        let ready = leaders.iter().map(|node| (*node, Standing::default()));
+        let others = reserve.iter().map(|node| (*node, standing(node)));
+        Self {
+            nodes: ready.chain(others).collect(),
+            leaders: leaders.len(),
+            racks: Racks::new(all.map(|node| (node.id.get(), node.rack.as_deref(), true))),
+        }
     }
-    if replication_factor > count {
-        return Err(PlacementError::TooFewNodes {
-            replication_factor,
-            nodes: count,
-        });
+
+    fn place(
+        &self,
+        partitions: usize,
+        replication: Replication,
+        start: usize,
+    ) -> Result<Vec<Vec<NodeId>>, PlacementError> {
+        if replication.factor == 0 {
+            return Err(PlacementError::NoReplicas);
+        }
+        if self.leaders == 0 {
+            return Err(PlacementError::AllFenced);
+        }
+        if replication.factor > self.nodes.len() {
+            return Err(PlacementError::TooFewNodes {
+                replication_factor: replication.factor,
+                nodes: self.nodes.len(),
+            });
+        }
+        let positions = (start % self.leaders..).take(partitions);
+        Ok(positions
+            .map(|position| self.replicas_at(position, replication))
+            .collect())
     }
-    let available = interleave_racks(&available);
-    let reserve = interleave_racks(&reserve);
-    Ok((0..partitions)
-        .map(|partition| replicas_of(start, partition, replication_factor, &available, &reserve))
-        .collect())
+
+    /// The leader is the next node in the ring. With each lap of the ring the followers shift by one,
+    /// so that the partitions of one leader have different followers. The reserve takes turns, too.
+    fn replicas_at(&self, position: usize, replication: Replication) -> Vec<NodeId> {
+        let (leaders, reserve) = (self.leaders, self.nodes.len() - self.leaders);
+        let (lap, others) = (position / leaders, leaders - 1);
+        let followers = (0..others).map(|step| (position + 1 + (lap + step) % others) % leaders);
+        let reserve = (0..reserve).map(|step| leaders + (position + step) % reserve);
+        let mut left: Vec<usize> = followers.chain(reserve).collect();
+        let mut chosen = vec![position % leaders];
+        let mut may_be_away = replication.factor.saturating_sub(replication.min_insync);
+        while chosen.len() < replication.factor {
+            let fit = |node: usize| match self.racks.fit(node, self.nodes[node].1, &chosen) {
+                Fit::NewRackLater if may_be_away == 0 => Fit::Away(0),
+                fit => fit,
+            };
+            // Otherwise a node that is alive is better than one that is not, whatever else it lacks.
+            let rank = |node: usize| {
+                let fit = fit(node);
+                (self.nodes[node].0.fenced && fit != Fit::NewRackLater, fit)
+            };
+            let best = (left.iter().position(|node| fit(*node) == Fit::NewRack))
+                .or_else(|| (0..left.len()).min_by_key(|place| rank(left[*place])));
+            let node = left.remove(best.expect("there are as many nodes as replicas"));
+            may_be_away = may_be_away.saturating_sub(usize::from(node >= leaders));
+            chosen.push(node);
+        }
+        chosen.iter().map(|node| self.nodes[*node].0.id).collect()
+    }
 }
 
 /// Orders the nodes so that neighbours are in different racks where possible, by taking one node of
@@ -139,46 +236,6 @@ fn interleave_racks<'a>(nodes: &[&'a Node]) -> Vec<&'a Node> {
                 .filter_map(move |members| members.get(turn).copied())
         })
         .collect()
-}
-
-/// The leader is the next node in the ring. With each lap of the ring the followers shift by one,
-/// so that the partitions of one leader have different followers. Racks without a replica come
-/// first.
-fn replicas_of(
-    start: usize,
-    partition: usize,
-    count: usize,
-    available: &[&Node],
-    reserve: &[&Node],
-) -> Vec<NodeId> {
-    let nodes = available.len();
-    let position = (start % nodes) + partition;
-    let leader = available[position % nodes];
-    let lap = position / nodes;
-    let others = nodes - 1;
-    let mut followers: Vec<&Node> = (0..others)
-        .map(|step| available[(position + 1 + (lap + step) % others) % nodes])
-        .collect();
-    let mut chosen = vec![leader];
-    while chosen.len() < count && !followers.is_empty() {
-        let in_new_rack = |follower: &&Node| chosen.iter().all(|node| node.rack != follower.rack);
-        let next = followers.iter().position(in_new_rack).unwrap_or(0);
-        chosen.push(followers.remove(next));
-    }
-    let mut reserve = reserve.to_vec();
-    let turn = position % reserve.len().max(1);
-    reserve.rotate_left(turn);
-    while chosen.len() < count && !reserve.is_empty() {
-        // A node that is alive can copy the data as soon as it has space.
-        let rank = |candidate: &&Node| {
-            let is_rack_taken = chosen.iter().any(|node| node.rack == candidate.rack);
-            (candidate.fenced, is_rack_taken)
-        };
-        let ranks: Vec<_> = reserve.iter().map(rank).collect();
-        let next = (0..ranks.len()).min_by_key(|index| ranks[*index]);
-        chosen.push(reserve.remove(next.expect("there is a reserve")));
-    }
-    chosen.iter().map(|node| node.id).collect()
 }
 
 #[cfg(test)]

@@ -25,6 +25,11 @@ impl Image {
         self.replica_limits.get(&node).copied()
     }
 
+    /// The most replicas that a plan may give a node.
+    pub(super) fn max_replicas(&self, node: NodeId) -> usize {
+        (self.replica_limit(node)).map_or(usize::MAX, |max| max as usize)
+    }
+
     /// The number of replicas on each node that has any.
     pub fn replicas_by_node(&self) -> BTreeMap<NodeId, u64> {
         let mut counts = BTreeMap::new();

@@ -48,6 +48,15 @@ groups:
           description: >-
             A node is down or can't keep up: see `kubectl chronik nodes`. No data is lost, but the partitions tolerate fewer
             failures.
+      - alert: ChronikPartitionsNotSpread
+        expr: max by (namespace, chronik_cluster) (chronik_partitions_not_spread) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value }} partitions of {{ $labels.namespace }}/{{ $labels.chronik_cluster }} are in too few racks'
+          description: >-
+            They have several replicas in one rack, although another rack has none. The loss of that rack may stop their
+            writes. `chronik cluster rebalance` moves the replicas, or says why it can't.
       - alert: ChronikNoController
         expr: sum by (namespace, chronik_cluster) (kafka_controller_kafkacontroller_activecontrollercount) < 1
         for: 1m

@@ -381,9 +381,14 @@ impl Node {
 
     /// Changes a setting. Takes effect at the next start.
     pub fn change_setting(&mut self, name: &str, value: &str) {
-        let settings = &mut self.builder.settings;
-        settings.retain(|(given, _)| given != name);
-        settings.push((name.to_owned(), value.to_owned()));
+        self.remove_setting(name);
+        let setting = (name.to_owned(), value.to_owned());
+        self.builder.settings.push(setting);
+    }
+
+    /// Removes a setting. Takes effect at the next start.
+    pub fn remove_setting(&mut self, name: &str) {
+        self.builder.settings.retain(|(given, _)| given != name);
     }
 
     /// Uses another build of `chronik` from the next start on; `None`: the one under test.

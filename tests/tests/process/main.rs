@@ -45,6 +45,7 @@ mod offsets_topic;
 mod partial_outages;
 mod partitions;
 mod portable_io;
+mod racks;
 mod rebalance;
 mod records;
 mod sasl;

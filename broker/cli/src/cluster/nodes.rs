@@ -34,7 +34,7 @@ pub(super) struct NodeRow {
     pub(super) node: i32,
     address: String,
     grpc_address: String,
-    rack: Option<String>,
+    pub(super) rack: Option<String>,
     fenced: bool,
     draining: bool,
     stopping: bool,

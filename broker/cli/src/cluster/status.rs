@@ -45,6 +45,8 @@ pub(super) struct ClusterStatus {
     under_replicated: u32,
     reassigning: u32,
     not_preferred: u32,
+    /// The partitions that are in fewer racks than they could be.
+    not_spread: u32,
     /// The partitions with a damaged replica, and those of them that can't be repaired.
     damaged: u32,
     without_intact_copy: u32,
@@ -116,6 +118,7 @@ impl ClusterStatus {
             not_preferred,
             damaged,
             without_intact_copy,
+            not_spread,
         } = answer.partitions.unwrap_or_default();
         Self {
             available_cluster_version: available_version(&answer),
@@ -132,6 +135,7 @@ impl ClusterStatus {
             under_replicated,
             reassigning,
             not_preferred,
+            not_spread,
             damaged,
             without_intact_copy,
             damage: Vec::new(),
@@ -220,6 +224,7 @@ fn to_text(status: &ClusterStatus) -> String {
         ));
     }
     lines.extend(partition_summary(status));
+    lines.extend(rack_lines(status));
     lines.extend(status.available_cluster_version.map(|version| {
         format!("all nodes support cluster version {version}: `chronik cluster upgrade` enables it")
     }));
@@ -290,6 +295,27 @@ fn to_text(status: &ClusterStatus) -> String {
         ]);
     }
     text
+}
+
+/// What keeps the cluster from surviving the loss of a rack.
+fn rack_lines(status: &ClusterStatus) -> Vec<String> {
+    let mut lines = Vec::new();
+    if status.not_spread > 0 {
+        lines.push(format!(
+            "{} in fewer racks than possible: `chronik cluster rebalance` repairs that",
+            count_of(status.not_spread.into(), "partition")
+        ));
+    }
+    if status.nodes.iter().any(|node| node.rack.is_some()) {
+        let without_rack = status.nodes.iter().filter(|node| node.rack.is_none());
+        lines.extend(without_rack.map(|node| {
+            format!(
+                "node {} has no rack, but others have: its replicas may share a rack with theirs",
+                node.node
+            )
+        }));
+    }
+    lines
 }
 
 fn damage_section(status: &ClusterStatus) -> String {
@@ -561,6 +587,20 @@ mod tests {
         assert_eq!(
             to_text(&healthy(after_failover)).lines().nth(1),
             Some("partitions: all in sync, 3 not led by their preferred node")
+        );
+    }
+
+    #[test]
+    fn partitions_in_too_few_racks_and_nodes_without_one_are_named() {
+        let mut answer = answer();
+        answer.nodes[0].rack = Some("a".to_owned());
+        answer.partitions.get_or_insert_default().not_spread = 3;
+        assert_eq!(
+            rack_lines(&healthy(answer)),
+            [
+                "3 partitions in fewer racks than possible: `chronik cluster rebalance` repairs that",
+                "node 1 has no rack, but others have: its replicas may share a rack with theirs",
+            ]
         );
     }
 

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_client::admin::{self, PartitionReassignment};
-use chronik_client::{ClientError, NetworkClient, PartitionMetadata};
+use chronik_client::{ClientError, NetworkClient, PartitionMetadata, TopicMetadata};
+use chronik_core::metadata::spread::Standing;
 use clap::Args;
 use kafka_wire::DescribeClusterResponse;
 use serde::Serialize;
@@ -65,7 +66,8 @@ pub(super) async fn run(args: ReassignArgs, global: &GlobalArgs) -> Result<(), F
     let moving = admin::list_reassignments(&client, &args.name).await?;
     remove_leaving_replicas(&mut topic.partitions, &moving);
     let cluster = admin::describe_cluster(&client).await?;
-    let candidates = candidate_nodes(&cluster, &args.to)?;
+    let mut candidates = candidate_nodes(&cluster, &args.to)?;
+    avoid_drained_nodes(&client, &topic, &mut candidates).await?;
     let replication_factor = args.replication_factor.map(usize::from);
     let current: Vec<Vec<i32>> = topic
         .partitions
@@ -154,27 +156,29 @@ fn candidate_nodes(
     cluster: &DescribeClusterResponse,
     requested: &[i32],
 ) -> Result<Vec<CandidateNode>, Failure> {
-    let known: BTreeMap<i32, (CandidateNode, bool)> = cluster
+    let known: BTreeMap<i32, CandidateNode> = cluster
         .brokers
         .iter()
         .map(|it| {
             let candidate = CandidateNode {
                 node: it.broker_id,
                 rack: it.rack.as_ref().map(ToString::to_string),
-                last_resort: false,
+                standing: Standing {
+                    is_away: it.is_fenced,
+                    is_avoided: false,
+                },
             };
-            (it.broker_id, (candidate, it.is_fenced))
+            (it.broker_id, candidate)
         })
         .collect();
     if requested.is_empty() {
         return Ok(known
             .into_values()
-            .filter(|(_, fenced)| !fenced)
-            .map(|(candidate, _)| candidate)
+            .filter(|candidate| !candidate.standing.is_away)
             .collect());
     }
     let candidate = |node: &i32| {
-        let candidate = known.get(node).map(|(candidate, _)| candidate.clone());
+        let candidate = known.get(node).cloned();
         candidate.ok_or_else(|| {
             let nodes: Vec<i32> = known.keys().copied().collect();
             Failure::Usage(format!(
@@ -184,6 +188,22 @@ fn candidate_nodes(
         })
     };
     requested.iter().map(candidate).collect()
+}
+
+/// Marks the nodes that are drained, so that no replica moves there for the sake of their rack.
+async fn avoid_drained_nodes(
+    client: &NetworkClient,
+    topic: &TopicMetadata,
+    candidates: &mut [CandidateNode],
+) -> Result<(), ClientError> {
+    if candidates.iter().all(|it| it.rack.is_none()) {
+        return Ok(());
+    }
+    for candidate in candidates.iter_mut().filter(|it| !it.standing.is_away) {
+        let dirs = admin::describe_log_dirs(client, Some(candidate.node), Some(topic)).await?;
+        candidate.standing.is_avoided = dirs.iter().any(|dir| dir.cordoned);
+    }
+    Ok(())
 }
 
 /// Removes the replicas that current moves will remove. Until then, the metadata lists them beside

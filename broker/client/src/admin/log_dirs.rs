@@ -22,6 +22,9 @@ pub struct LogDir {
     pub node: i32,
     pub path: String,
     pub online: bool,
+    /// Whether it takes no new replicas, because its node is drained. Releases up to 0.3 don't say.
+    #[serde(skip)]
+    pub cordoned: bool,
     /// The size of its file system, if it is known.
     pub total_bytes: Option<u64>,
     pub free_bytes: Option<u64>,
@@ -63,6 +66,7 @@ impl LogDir {
             node,
             path: dir.log_dir.to_string(),
             online: dir.error_code == ErrorCode::None.code(),
+            cordoned: dir.is_cordoned,
             total_bytes: u64::try_from(dir.total_bytes).ok(),
             free_bytes: u64::try_from(dir.usable_bytes).ok(),
             replicas,

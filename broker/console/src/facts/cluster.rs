@@ -57,6 +57,9 @@ pub struct PartitionCounts {
     /// With records that no replica can read.
     #[serde(default)]
     pub without_intact_copy: u32,
+    /// In fewer racks than they could be.
+    #[serde(default)]
+    pub not_spread: u32,
 }
 
 /// A registered node.

@@ -149,6 +149,9 @@ impl Replication {
                 (problem("Below min.insync.replicas", counts.under_min_isr, Level::Bad, "No writes with acks=all"))
                 (problem("Under-replicated", counts.under_replicated, Level::Warning, "A replica is behind"))
                 (problem("Leader not preferred", counts.not_preferred, Level::Info, "The load may be uneven"))
+                @if counts.not_spread > 0 {
+                    (problem("In too few racks", counts.not_spread, Level::Warning, "A rebalance repairs that"))
+                }
             }
         }
     }

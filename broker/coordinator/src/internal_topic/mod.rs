@@ -42,8 +42,9 @@ use chronik_base::ids::{NodeId, TopicId};
 use chronik_base::io::rate_limited_log::RateLimitedLog;
 use chronik_base::io::rng::Rng;
 use chronik_config::{Settings, usable_segment_bytes};
-use chronik_core::metadata::placement::{PlacementError, place, place_in};
+use chronik_core::metadata::placement::{PlacementError, Replication, place, place_in};
 use chronik_core::metadata::propose::{CommandError, propose, propose_each};
+use chronik_core::metadata::spread::{Racks, Standing};
 use chronik_core::metadata::{
     Command, FullDisks, Image, MetadataPlane, Move, NewTopic, ProposeError, Refused, TargetRole,
     Topic,
@@ -207,11 +208,16 @@ pub async fn create(
 ) -> Result<(), InternalTopicError> {
     let image = metadata.image();
     let random_start = rng.u64() as usize;
+    let configs = options
+        .configs
+        .iter()
+        .map(|(name, value)| (*name, &**value));
+    let factor = new_topic_replicas(&image, options, waited)?;
     let assignment = place_in(
         &image,
         &metadata.full_disks(),
         options.partitions as usize,
-        new_topic_replicas(&image, options, waited)?,
+        Replication::of_new_topic(&image, configs, factor),
         random_start,
     )?;
     let topic = NewTopic {
@@ -255,18 +261,17 @@ fn missing_replicas(image: &Image, full_disks: &FullDisks, options: &InternalTop
     let Ok(targets) = place(alive, full_disks, topic.partitions.len(), minimum, 0) else {
         return Vec::new();
     };
+    let racks = Racks::of(image);
     let moves = topic.indexed().zip(targets);
     moves
         .map(|((id, partition), placed)| {
-            let is_new = |node: &&NodeId| !partition.replicas.contains(node);
-            let added: Vec<NodeId> = placed
-                .iter()
-                .filter(is_new)
-                .take(minimum - partition.replicas.len())
-                .copied()
-                .collect();
+            let mut target = partition.replicas.clone();
+            while target.len() < minimum {
+                let new = placed.iter().copied().filter(|it| !target.contains(it));
+                let best = new.min_by_key(|it| racks.fit(*it, Standing::default(), &target));
+                target.push(best.expect("the placement has more nodes than the target"));
+            }
             // The order of the placement gives each node its share of preferred leaders.
-            let mut target: Vec<NodeId> = partition.replicas.iter().copied().chain(added).collect();
             target.sort_by_key(|node| {
                 let position = placed.iter().position(|placed| placed == node);
                 position.unwrap_or(usize::MAX)

@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use chronik_base::ids::{NodeId, PartitionIndex};
 use chronik_base::security::acl::AclOperation;
 use chronik_config::Settings;
-use chronik_core::metadata::placement::place_in;
+use chronik_core::metadata::placement::{Replication, place_in};
 use chronik_core::metadata::{Command, FullDisks, Image, Topic};
 use chronik_protocol::ErrorCode;
 use chronik_protocol::message;
@@ -162,7 +162,7 @@ fn assignment(
             image,
             full_disks,
             additional,
-            replicas,
+            Replication::of_topic(image, &topic.name, replicas),
             rand::random::<u32>() as usize,
         )
         .map_err(|error| ApiError::new(ErrorCode::InvalidReplicationFactor, error.to_string()));

@@ -1,5 +1,6 @@
 //! DescribeLogDirs (KIP-113, KIP-827): the data directories, their disk space, and the size of their logs.
-//! As in Kafka, the size of a tiered partition is that of its local segments.
+//! As in Kafka, the size of a tiered partition is that of its local segments. The directories of a
+//! drained node are cordoned (KIP-1066), because they take no new replicas.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
@@ -48,6 +49,8 @@ pub async fn handle(
     let futures = logs.future_replicas();
     let with_dir = |id| Some((logs.dir_of(&id)?, logs.get(&id)?));
     let current: Vec<_> = logs.replicas().into_iter().filter_map(with_dir).collect();
+    let image = context.broker.metadata.image();
+    let is_cordoned = context.version >= 5 && image.drain(context.broker.node).is_some();
     let results = logs.dirs().iter().map(|dir| {
         if dir.status().is_offline() {
             return message!(DescribeLogDirsResult {
@@ -59,13 +62,15 @@ pub async fn handle(
         let current = current.map(|(_, log)| ReplicaInfo::new(log, log.size_bytes(), None));
         let futures = futures.iter().filter(|it| Arc::ptr_eq(&it.target, dir));
         let futures = futures.map(|it| ReplicaInfo::new(&it.log, it.copied_bytes, Some(it.lag)));
-        describe(
+        let mut result = describe(
             &request,
             current.chain(futures),
             dir.path(),
             dir.space(),
             context.version,
-        )
+        );
+        result.is_cordoned = is_cordoned;
+        result
     });
     message!(DescribeLogDirsResponse {
         results: results.collect()

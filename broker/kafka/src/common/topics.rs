@@ -6,7 +6,7 @@ use chronik_base::ids::{NodeId, TopicId};
 use chronik_config::{Settings, check::check_topic};
 use chronik_core::metadata::Capability;
 pub(crate) use chronik_core::metadata::placement::MAX_NEW_PARTITIONS;
-use chronik_core::metadata::placement::place_in;
+use chronik_core::metadata::placement::{Replication, place_in};
 pub use chronik_core::metadata::topic_names::is_internal;
 use chronik_core::metadata::topic_names::{
     self, CLUSTER_METADATA, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC, TopicNameError,
@@ -111,7 +111,7 @@ impl RequestedTopic {
         ReservedNames::of(image).check(&self.name)?;
         let configs = self.check_configs(controller, image)?;
         let assignment = if self.assignments.is_empty() {
-            self.place_replicas(controller, image)?
+            self.place_replicas(controller, image, &configs)?
         } else {
             self.requested_assignment(image)?
         };
@@ -170,6 +170,7 @@ impl RequestedTopic {
         &self,
         controller: ControllerClient<'_>,
         image: &Image,
+        configs: &[(String, String)],
     ) -> Result<Vec<Vec<NodeId>>, ApiError> {
         let settings = controller.settings.broker(image);
         let replicas = match self.replication_factor {
@@ -190,11 +191,12 @@ impl RequestedTopic {
             let message = "Number of partitions was set to an invalid non-positive value.";
             return Err(ApiError::new(ErrorCode::InvalidPartitions, message));
         }
+        let configs = configs.iter().map(|(name, value)| (&**name, &**value));
         place_in(
             image,
             &controller.metadata.full_disks(),
             partitions as usize,
-            replicas.max(0) as usize,
+            Replication::of_new_topic(image, configs, replicas.max(0) as usize),
             rand::random::<u32>() as usize,
         )
         .map_err(|error| ApiError::new(ErrorCode::InvalidReplicationFactor, error.to_string()))

@@ -12,7 +12,7 @@ use chronik_coordinator::name_pattern::NameMatcher;
 use chronik_core::metadata::mirror::{
     EPOCH_MARGIN, MirrorChange, MirrorSpec, MirrorState, MirrorTopic, NewMirrorTopic,
 };
-use chronik_core::metadata::placement::{MAX_NEW_PARTITIONS, place_in};
+use chronik_core::metadata::placement::{MAX_NEW_PARTITIONS, Replication, place_in};
 use chronik_core::metadata::topic_names::{
     CLUSTER_METADATA, check_collision, check_name, is_internal,
 };
@@ -226,6 +226,8 @@ impl Planner<'_> {
         let partitions =
             &original.partitions[..original.partitions.len().min(PARTITIONS_PER_COMMAND)];
         let replicas = replication_factor(self.image, self.settings, self.spec, name, original);
+        let own = configs.iter().map(|(name, value)| (&**name, &**value));
+        let replicas = Replication::of_new_topic(self.image, own, replicas);
         let assignment = self.place(partitions.len(), replicas).map_err(|why| {
             not_copied(
                 name,
@@ -264,6 +266,7 @@ impl Planner<'_> {
                 continue;
             }
             let replicas = topic.partitions.first().map_or(1, |it| it.target().len());
+            let replicas = Replication::of_topic(self.image, &topic.name, replicas);
             let rules = self.settings.topic_rules(self.image, &topic.name);
             let placed = match rules.check_partitions(existing + leader_epochs.len()) {
                 Ok(()) => self.place(leader_epochs.len(), replicas),
@@ -285,7 +288,7 @@ impl Planner<'_> {
         (changes, findings)
     }
 
-    fn place(&self, partitions: usize, replicas: usize) -> Result<Vec<Vec<NodeId>>, String> {
+    fn place(&self, partitions: usize, replicas: Replication) -> Result<Vec<Vec<NodeId>>, String> {
         let start = self.rng.below(u64::from(u32::MAX)) as usize;
         let placed = place_in(self.image, self.full_disks, partitions, replicas, start);
         let placed = placed.map_err(|why| why.to_string())?;

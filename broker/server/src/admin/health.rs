@@ -68,6 +68,7 @@ impl PartitionProblems {
 pub fn partition_counts(image: &Image) -> proto::PartitionCounts {
     let mut counts = proto::PartitionCounts {
         topics: image.topic_count() as u32,
+        not_spread: image.partitions_not_spread() as u32,
         ..Default::default()
     };
     for topic in image.topics() {

@@ -101,6 +101,7 @@ pub(super) fn cluster_load(image: &Image, reports: &LoadReports) -> ClusterLoad 
         id: node.id,
         rack: node.rack.clone(),
         space: reports.get(&node.id).and_then(|report| report.space),
+        max_replicas: image.replica_limit(node.id),
         takes_part: image.takes_part_in_rebalance(node.id),
     };
     ClusterLoad {

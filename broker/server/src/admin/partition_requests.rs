@@ -8,7 +8,9 @@ use chronik_base::ids::{NodeId, PartitionEpoch, PartitionIndex, TopicPartition};
 use chronik_base::io::blocking;
 use chronik_config::Settings;
 use chronik_core::metadata::fill::{FillError, fill_moves};
-use chronik_core::metadata::{Command, ElectionKind, Image, Move, PartitionRegistration, Refused};
+use chronik_core::metadata::{
+    Command, ElectionKind, FullDisks, Image, Move, PartitionRegistration, Refused,
+};
 use tonic::Status;
 
 use super::progress::partitions;
@@ -118,7 +120,11 @@ fn plan_change(
 }
 
 /// Plans the reassignments that give new or empty nodes their share of the replicas.
-pub fn plan_fill(image: &Image, nodes: &[i32]) -> Result<Vec<Move>, Status> {
+pub fn plan_fill(
+    image: &Image,
+    full_disks: &FullDisks,
+    nodes: &[i32],
+) -> Result<Vec<Move>, Status> {
     if nodes.is_empty() {
         return Err(Status::invalid_argument(
             "fill nodes: the request names no node",
@@ -128,7 +134,7 @@ pub fn plan_fill(image: &Image, nodes: &[i32]) -> Result<Vec<Move>, Status> {
         .iter()
         .map(|&id| node_id(id))
         .collect::<Result<BTreeSet<_>, Status>>()?;
-    fill_moves(image, &nodes).map_err(|why| {
+    fill_moves(image, full_disks, &nodes).map_err(|why| {
         let text = format!("fill nodes: {why}; see: chronik cluster nodes");
         match why {
             FillError::Unknown(_) => Status::not_found(text),
@@ -287,7 +293,8 @@ impl AdminService {
         let image = self.image();
         let planned = {
             let image = Arc::clone(&image);
-            blocking(move || plan_fill(&image, &request.nodes)).await?
+            let full_disks = self.options.metadata.full_disks();
+            blocking(move || plan_fill(&image, &full_disks, &request.nodes)).await?
         };
         let mut results = Vec::with_capacity(planned.len());
         for moves in planned.chunks(MAX_MOVES_PER_COMMAND) {

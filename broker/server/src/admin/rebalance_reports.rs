@@ -95,6 +95,7 @@ fn describe_move(
     let kind = match kind {
         MoveKind::Leadership => proto::MoveKind::Leadership,
         MoveKind::Relief => proto::MoveKind::Relief,
+        MoveKind::Spread => proto::MoveKind::Spread,
         MoveKind::Replica => proto::MoveKind::Replica,
     };
     Some(proto::RebalanceMove {
@@ -132,6 +133,14 @@ fn explain(imbalance: Imbalance) -> String {
     match imbalance {
         Imbalance::NearlyFull { node, used_percent } => format!(
             "the disk of node {node} is {used_percent} % full, but no other node can take enough of its replicas"
+        ),
+        Imbalance::NotSpread { partitions } => format!(
+            "{partitions} {} in fewer racks than possible, but no node in another rack can take a replica now",
+            if partitions == 1 {
+                "partition is"
+            } else {
+                "partitions are"
+            }
         ),
         Imbalance::Uneven {
             node,

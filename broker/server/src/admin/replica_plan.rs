@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use chronik_core::metadata::spread::{Racks, Standing};
+
 /// A node that may hold replicas.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CandidateNode {
     pub node: i32,
     pub rack: Option<String>,
-    /// Whether it gets a replica only if no other node is left, and loses a surplus replica first.
-    pub last_resort: bool,
+    pub standing: Standing,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -20,10 +21,10 @@ pub struct TooFewNodes {
 
 /// Assigns the replicas of each partition to the candidates:
 ///
-/// - A replica that is already on a candidate stays there.
-/// - A missing replica goes to the rack with the fewest replicas of the partition, and there to the
-///   candidate with the fewest replicas.
-/// - A surplus replica is removed from the candidate with the most replicas.
+/// - A replica that is already on a candidate stays there, unless its partition can get into a further
+///   rack by moving it to a candidate that is ready.
+/// - A missing replica goes to the candidate that [fits](Racks::fit) best, and has the fewest replicas.
+/// - A surplus replica is removed from the one that fits worst, and has the most replicas.
 /// - The preferred leader stays the first replica if it stays at all. Otherwise the first replica
 ///   is the one that is the preferred leader of the fewest partitions.
 pub fn plan_replicas(
@@ -32,8 +33,12 @@ pub fn plan_replicas(
     replication_factor: Option<usize>,
 ) -> Result<Vec<Vec<i32>>, TooFewNodes> {
     let candidate = |node: i32| candidates.iter().find(|candidate| candidate.node == node);
-    let rack = |node: i32| candidate(node).and_then(|candidate| candidate.rack.as_deref());
-    let is_last_resort = |node: i32| candidate(node).is_some_and(|it| it.last_resort);
+    let standing = |node: i32| candidate(node).map(|it| it.standing).unwrap_or_default();
+    let racks = Racks::new(
+        candidates
+            .iter()
+            .map(|it| (it.node, it.rack.as_deref(), true)),
+    );
     // The number of this topic's replicas on each candidate.
     let mut load: BTreeMap<i32, usize> = candidates
         .iter()
@@ -56,12 +61,15 @@ pub fn plan_replicas(
         }
         while kept.len() > wanted {
             // The first is skipped, because it is the preferred leader.
-            let Some((at, node)) = kept
-                .iter()
-                .copied()
-                .enumerate()
-                .skip(1)
-                .max_by_key(|(_, node)| (is_last_resort(*node), load[node]))
+            let Some((at, node)) =
+                kept.iter()
+                    .copied()
+                    .enumerate()
+                    .skip(1)
+                    .max_by_key(|(at, node)| {
+                        let others = [&kept[..*at], &kept[at + 1..]].concat();
+                        (racks.fit(*node, standing(*node), &others), load[node])
+                    })
             else {
                 break;
             };
@@ -69,25 +77,44 @@ pub fn plan_replicas(
             *load.entry(node).or_default() -= 1;
         }
         while kept.len() < wanted {
-            let replicas_in_rack = |node: i32| {
-                kept.iter()
-                    .filter(|&&held| rack(held) == rack(node))
-                    .count()
-            };
             let free = load.iter().filter(|(node, _)| !kept.contains(node));
             let best = free
-                .min_by_key(|&(&node, &count)| {
-                    (is_last_resort(node), replicas_in_rack(node), count, node)
-                })
+                .min_by_key(|&(&node, &count)| (racks.fit(node, standing(node), kept), count, node))
                 .map(|(&node, _)| node);
             let node =
                 best.expect("a candidate is free, because `kept` is shorter than `wanted`, and `wanted` is at most the number of candidates");
             kept.push(node);
             *load.entry(node).or_default() += 1;
         }
+        while let Some((at, node)) = next_repair(&racks, candidates, &load, kept) {
+            *load.entry(kept[at]).or_default() -= 1;
+            *load.entry(node).or_default() += 1;
+            kept[at] = node;
+        }
     }
     choose_preferred_leaders(current, &mut kept);
     Ok(kept)
+}
+
+/// The place of a replica that should move to another rack, and its new node. The preferred leader
+/// stays.
+fn next_repair(
+    racks: &Racks,
+    candidates: &[CandidateNode],
+    load: &BTreeMap<i32, usize>,
+    replicas: &[i32],
+) -> Option<(usize, i32)> {
+    if racks.is_spread(replicas) {
+        return None;
+    }
+    let ready = candidates.iter().filter(|it| it.standing.is_ready());
+    let node = (ready.map(|it| it.node))
+        .filter(|node| racks.adds_rack(*node, replicas))
+        .min_by_key(|node| (load[node], *node))?;
+    let at = (1..replicas.len())
+        .filter(|at| racks.can_spare(replicas[*at], replicas))
+        .max_by_key(|at| (racks.sharing(replicas[*at], replicas), load[&replicas[*at]]))?;
+    Some((at, node))
 }
 
 fn choose_preferred_leaders(current: &[Vec<i32>], planned: &mut [Vec<i32>]) {
@@ -141,18 +168,34 @@ mod tests {
         assert!(plan_replicas(&current, &without_racks(&[0]), None).is_err());
     }
 
-    #[test]
-    fn other_racks_are_preferred() {
-        let candidate = |node, rack: &str| CandidateNode {
+    fn in_racks(racks: &[&str]) -> Vec<CandidateNode> {
+        let candidate = |(node, rack): (i32, &&str)| CandidateNode {
             node,
-            rack: Some(rack.to_owned()),
-            last_resort: false,
+            rack: Some((*rack).to_owned()),
+            standing: Standing::default(),
         };
-        let candidates = [candidate(0, "a"), candidate(1, "a"), candidate(2, "b")];
-        assert_eq!(
-            plan_replicas(&[vec![0]], &candidates, Some(2)).expect("enough"),
-            [vec![0, 2]]
-        );
+        (0..).zip(racks).map(candidate).collect()
+    }
+
+    #[test]
+    fn other_racks_are_preferred_even_if_their_node_is_stopped() {
+        let mut candidates = in_racks(&["a", "a", "b"]);
+        for is_away in [false, true] {
+            candidates[2].standing.is_away = is_away;
+            for current in [vec![0], vec![0, 1, 2]] {
+                let planned = plan_replicas(&[current], &candidates, Some(2));
+                assert_eq!(planned.expect("enough"), [vec![0, 2]]);
+            }
+        }
+    }
+
+    #[test]
+    fn replicas_that_share_a_rack_move_to_nodes_that_are_ready() {
+        let mut candidates = in_racks(&["a", "a", "a", "b", "c", "d"]);
+        candidates[3].standing.is_avoided = true;
+        candidates[4].standing.is_away = true;
+        let planned = plan_replicas(&[vec![0, 1, 2]], &candidates, None);
+        assert_eq!(planned.expect("enough"), [vec![0, 1, 5]]);
     }
 
     proptest! {

@@ -10,7 +10,8 @@ use chronik_config::Settings;
 use chronik_config::check::{ConfigOverrides, check_topic};
 use chronik_config::topic_rules::{PolicyViolation, TopicRules};
 use chronik_coordinator::name_pattern::NameMatcher;
-use chronik_core::metadata::placement::{MAX_NEW_PARTITIONS, place_in};
+use chronik_core::metadata::placement::{MAX_NEW_PARTITIONS, Replication, place_in};
+use chronik_core::metadata::spread::Standing;
 use chronik_core::metadata::topic_names::{
     CLUSTER_METADATA, check_collision, check_name, is_internal,
 };
@@ -232,15 +233,17 @@ impl TopicPlanner {
         let or_default = |given: Option<u32>, default: i32| {
             given.map_or(default.max(0) as usize, |given| given as usize)
         };
+        let factor = or_default(
+            request.replication_factor,
+            defaults.default_replication_factor,
+        );
+        let own = configs.iter().map(|(name, value)| (&**name, &**value));
         let topic = NewTopic {
             name: request.topic.clone(),
             id: TopicId::random(),
             assignment: self.place(
                 or_default(request.partitions, defaults.num_partitions),
-                or_default(
-                    request.replication_factor,
-                    defaults.default_replication_factor,
-                ),
+                Replication::of_new_topic(&self.image, own, factor),
             )?,
             configs: configs.into_iter().collect(),
         };
@@ -289,6 +292,7 @@ impl TopicPlanner {
         self.check_rules(|rules| rules.check_partitions(wanted))?;
         let replicas = self.request.replication_factor;
         let replicas = replicas.map_or_else(|| replication_factor(topic), |it| it as usize);
+        let replicas = Replication::of_topic(&self.image, &topic.name, replicas);
         Ok(Some(Command::CreatePartitions {
             topic: topic.id,
             existing: PartitionIndex::new(existing as i32),
@@ -296,7 +300,7 @@ impl TopicPlanner {
         }))
     }
 
-    fn place(&self, partitions: usize, replicas: usize) -> Result<Vec<Vec<NodeId>>, Status> {
+    fn place(&self, partitions: usize, replicas: Replication) -> Result<Vec<Vec<NodeId>>, Status> {
         if partitions as i64 > MAX_NEW_PARTITIONS {
             let why = format!("a request can create at most {MAX_NEW_PARTITIONS} partitions");
             return Err(invalid(&self.attempt, why));
@@ -329,7 +333,10 @@ impl TopicPlanner {
         let candidates = self.image.nodes_for_replicas().map(|node| CandidateNode {
             node: node.id.get(),
             rack: node.rack.as_deref().map(str::to_owned),
-            last_resort: node.fenced || self.full_disks.contains(&node.id),
+            standing: Standing {
+                is_away: node.fenced,
+                is_avoided: self.full_disks.contains(&node.id),
+            },
         });
         let current: Vec<Vec<i32>> = topic
             .partitions

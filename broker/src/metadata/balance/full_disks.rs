@@ -51,13 +51,19 @@ fn free_space(
     }
 }
 
-/// Moves a replica to where it does the most for the balance. Returns `false` if it fits nowhere.
+/// Moves a replica to where it does the most for the balance, if possible in a rack that its partition
+/// lacks. Returns `false` if it fits nowhere.
 fn move_away(model: &mut Model<'_>, partition: usize, node: usize) -> bool {
     if !model.may_continue(1) {
         return false;
     }
-    let steps = model.steps(StepKind::Replica, partition, node).into_iter();
+    let mut steps = model.repairs(partition);
+    steps.retain(|step| step.from == node);
+    if steps.is_empty() {
+        steps = model.steps(StepKind::Replica, partition, node);
+    }
     let best = steps
+        .into_iter()
         .map(|step| (model.effect_on_destination(&step).gain, step))
         .max_by(|a, b| a.0.total_cmp(&b.0));
     best.map(|(_, step)| model.apply(step)).is_some()

@@ -19,6 +19,8 @@ pub struct NodeSpec {
     pub rack: Option<String>,
     /// `None` if it is unknown.
     pub space: Option<DiskSpace>,
+    /// `chronik.max.replicas`, if it is known.
+    pub max_replicas: Option<u32>,
     /// Whether the node may give and get replicas and leaders.
     pub takes_part: bool,
 }

@@ -6,6 +6,7 @@
 //! - `usage`: a node's distance from its share, and what a change gains
 //! - `model`: the placement, and the steps that are allowed in it
 //! - `full_disks`: takes replicas from disks that are nearly full
+//! - `racks`: spreads partitions over the racks
 //! - `search`: decides whether the cluster is worth changing, and finds the steps
 //! - `pairs`: two steps that help only together, such as a swap
 //! - `detours`: a step that helps only after many others
@@ -19,6 +20,7 @@ mod full_disks;
 mod load;
 mod model;
 mod pairs;
+mod racks;
 mod search;
 #[cfg(test)]
 mod tests;
@@ -84,6 +86,8 @@ pub enum MoveKind {
     Leadership,
     /// A replica leaves a disk that is above its limit.
     Relief,
+    /// A partition gets into a further rack.
+    Spread,
     Replica,
 }
 
@@ -101,6 +105,8 @@ pub enum Resource {
 pub enum Imbalance {
     /// A disk is above its limit.
     NearlyFull { node: NodeId, used_percent: u32 },
+    /// So many partitions are in fewer racks than they could be.
+    NotSpread { partitions: usize },
     /// The node that is farthest outside the tolerance. `percent` is negative below its share.
     Uneven {
         node: NodeId,
@@ -131,16 +137,18 @@ impl Plan {
 
 /// Plans at most `max_moves` moves.
 ///
-/// - Each partition keeps its number of replicas, and is spread over racks at least as evenly.
+/// - Each partition keeps its number of replicas, and is spread over racks at least as evenly. It
+///   gets into as many racks as possible, as far as their nodes have room.
 /// - Nodes that take no part neither give nor get anything.
 /// - No disk is filled close to its limit, in whichever order the moves finish.
 /// - Replicas move only if moves of leadership are not enough.
-/// - The plan is empty if all nodes are within the tolerance, or if noise in the measurements could
+/// - Apart from that, the plan is empty if all nodes are within the tolerance, or if noise in the measurements could
 ///   explain what any move would gain. So planning again after the moves gives an empty plan, unless
 ///   they have made room on a disk, or were cut short by `max_moves` or by the bound on the work.
 pub fn plan(cluster: &ClusterLoad, goals: &Goals, max_moves: usize) -> Plan {
     let mut model = Model::new(cluster, goals, max_moves);
     let relieved = full_disks::relieve(&mut model);
+    racks::repair_spread(&mut model);
     if search::is_worthwhile(&model) {
         let unchanged = model.clone();
         search::improve(&mut model);
@@ -157,6 +165,8 @@ pub fn plan(cluster: &ClusterLoad, goals: &Goals, max_moves: usize) -> Plan {
             MoveKind::Leadership
         } else if relieved.iter().any(leaves) {
             MoveKind::Relief
+        } else if model.adds_racks(planned) {
+            MoveKind::Spread
         } else {
             MoveKind::Replica
         }

@@ -11,6 +11,7 @@ use smallvec::SmallVec;
 
 use super::usage::{Amounts, DISK, Effect, RESOURCES, Usage, WEIGHTS};
 use super::{ClusterLoad, DiskSpace, Goals, Imbalance, PartitionLoad, PlannedMove};
+use crate::metadata::spread::Racks;
 
 /// No more bytes are moved once all deviations are below this.
 const SETTLED: f64 = 0.75;
@@ -46,13 +47,13 @@ pub(super) struct Step {
 
 #[derive(Debug, Clone, Default)]
 struct ModelNode {
-    /// Nodes without a rack count as one rack.
-    rack: usize,
     takes_part: bool,
     usage: [Usage; 3],
     /// The bytes that it can still take. What it gives away does not count, because that may leave
     /// last.
     room: i64,
+    /// The same for the number of replicas.
+    slots: i64,
 }
 
 #[derive(Debug, Clone)]
@@ -102,6 +103,7 @@ pub(super) struct Model<'a> {
     pub(super) cluster: &'a ClusterLoad,
     pub(super) goals: &'a Goals,
     nodes: Vec<ModelNode>,
+    racks: Racks,
     partitions: Vec<ModelPartition>,
     /// The nodes that take part, by rising deviation: in each resource, and in their sum.
     ranks: [Vec<usize>; 4],
@@ -116,15 +118,15 @@ pub(super) struct Model<'a> {
 
 impl<'a> Model<'a> {
     pub(super) fn new(cluster: &'a ClusterLoad, goals: &'a Goals, max_moves: usize) -> Self {
-        let mut racks = BTreeMap::new();
+        let specs = cluster.nodes.iter();
+        let racks = Racks::new(specs.map(|it| (it.id.get(), it.rack.as_deref(), it.takes_part)));
         let mut nodes = Vec::new();
         for node in &cluster.nodes {
-            let next_rack = racks.len();
             let room = |space: DiskSpace| space.free as i64 - reserve(space, goals) as i64;
             nodes.push(ModelNode {
-                rack: *racks.entry(&node.rack).or_insert(next_rack),
                 takes_part: node.takes_part,
                 room: node.space.map_or(i64::MAX / 2, room),
+                slots: node.max_replicas.map_or(i64::MAX / 2, i64::from),
                 ..ModelNode::default()
             });
         }
@@ -134,6 +136,7 @@ impl<'a> Model<'a> {
             .collect();
         for partition in &partitions {
             for &node in &partition.replicas {
+                nodes[node].slots -= 1;
                 for (usage, used) in nodes[node].usage.iter_mut().zip(partition.used_on(node)) {
                     usage.add(used);
                 }
@@ -147,6 +150,7 @@ impl<'a> Model<'a> {
             cluster,
             goals,
             nodes,
+            racks,
             partitions,
             ranks: Default::default(),
             price_of_move: 0.1 * members.len() as f64 / replicas.max(1) as f64,
@@ -301,7 +305,8 @@ impl<'a> Model<'a> {
                 replicas.contains(&from)
                     && !replicas.contains(&to)
                     && self.nodes[to].room >= partition.replica[DISK]
-                    && self.keeps_racks(replicas, from, to),
+                    && self.nodes[to].slots > 0
+                    && self.racks.keeps_spread(replicas, from, to),
                 partition.used_on(from),
             ),
         };
@@ -314,14 +319,34 @@ impl<'a> Model<'a> {
         })
     }
 
-    /// Whether the replica enters a rack with no more of the other replicas than the one it leaves.
-    fn keeps_racks(&self, replicas: &[usize], from: usize, to: usize) -> bool {
-        let others_beside = |node: usize| {
-            let others = replicas.iter().filter(|other| **other != from);
-            let rack = self.nodes[node].rack;
-            others.filter(|it| self.nodes[**it].rack == rack).count()
-        };
-        self.nodes[from].rack == self.nodes[to].rack || others_beside(to) <= others_beside(from)
+    /// The allowed steps that take a partition to a rack that it lacks, for each replica that it can
+    /// spare to the lowest nodes of the ranks.
+    pub(super) fn repairs(&self, index: usize) -> SmallVec<[Step; 9]> {
+        let partition = &self.partitions[index];
+        let replicas = partition.replicas.as_slice();
+        let mut steps = SmallVec::new();
+        if partition.is_pinned || self.racks.is_spread(replicas) {
+            return steps;
+        }
+        for &from in replicas {
+            if self.nodes[from].takes_part && self.racks.can_spare(from, replicas) {
+                steps.extend(self.ranks.iter().filter_map(|rank| {
+                    let lacking = rank
+                        .iter()
+                        .filter(|to| self.racks.adds_rack(**to, replicas));
+                    lacking
+                        .copied()
+                        .find_map(|to| self.step(StepKind::Replica, index, from, to))
+                }));
+            }
+        }
+        steps
+    }
+
+    /// Whether a move takes its partition to a rack that it lacks.
+    pub(super) fn adds_racks(&self, planned: &PlannedMove) -> bool {
+        let (from, to) = (&planned.from, &planned.to);
+        !self.racks.is_spread(from) && self.racks.count(to) > self.racks.count(from)
     }
 
     /// The allowed steps of a replica that are worth evaluating. Their number does not depend on that
@@ -423,6 +448,8 @@ impl<'a> Model<'a> {
                 let copy = |node| i64::from(!partition.original.contains(&node));
                 self.nodes[step.to].room -= copy(step.to) * step.amounts[DISK];
                 self.nodes[step.from].room += copy(step.from) * step.amounts[DISK];
+                self.nodes[step.to].slots -= copy(step.to);
+                self.nodes[step.from].slots += copy(step.from);
             }
         }
         self.changed += usize::from(partition.has_changed());
@@ -480,6 +507,11 @@ impl<'a> Model<'a> {
                 node: self.cluster.nodes[node].id,
                 used_percent: used_percent(space),
             });
+        }
+        let is_not_spread = |it: &&ModelPartition| !self.racks.is_spread(it.replicas.as_slice());
+        let partitions = self.partitions.iter().filter(is_not_spread).count();
+        if partitions > 0 {
+            return Some(Imbalance::NotSpread { partitions });
         }
         let distance = |(node, it): &(usize, usize)| self.nodes[*node].usage[*it].deviation.abs();
         let weighted = |it: &(usize, usize)| distance(it) * WEIGHTS[it.1];

@@ -19,6 +19,7 @@ fn nodes(count: i32) -> ClusterLoad {
         id: NodeId::new(id),
         rack: None,
         space: None,
+        max_replicas: None,
         takes_part: true,
     };
     ClusterLoad {
@@ -189,6 +190,37 @@ fn a_preferred_leader_that_does_not_lead_is_elected() {
     let plan = planned(&cluster);
     assert_eq!((plan.before[0].leaders, plan.after[0].leaders), (2, 1));
     assert_eq!(plan.moves.len(), 1);
+}
+
+/// Nodes 0 and 1 are in rack a, and have all replicas. Node 2 is in rack b.
+fn in_one_of_two_racks() -> ClusterLoad {
+    let mut cluster = nodes(3);
+    for (node, rack) in cluster.nodes.iter_mut().zip(["a", "a", "b"]) {
+        node.rack = Some(rack.to_owned());
+    }
+    for index in 0..10 {
+        add(&mut cluster, &[index % 2, 1 - index % 2], GIB, 0);
+    }
+    cluster
+}
+
+#[test]
+fn partitions_are_spread_over_the_racks_although_that_makes_the_load_uneven() {
+    let plan = planned(&in_one_of_two_racks());
+    assert_eq!(kinds(&plan), [MoveKind::Spread].into());
+    assert_eq!(disks(&plan.after), [5, 5, 10]);
+}
+
+#[test]
+fn partitions_for_which_a_rack_has_no_room_are_counted() {
+    let (mut small_disk, mut few_replicas) = (in_one_of_two_racks(), in_one_of_two_racks());
+    small_disk.nodes[2].space = space(100, 24);
+    few_replicas.nodes[2].max_replicas = Some(4);
+    for cluster in [small_disk, few_replicas] {
+        let plan = planned(&cluster);
+        assert_eq!(plan.after[2].replicas, 4);
+        assert_eq!(plan.imbalance, Some(Imbalance::NotSpread { partitions: 6 }));
+    }
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Plans where the replicas of drained nodes go: to a rack that has no replica of the partition,
-//! and there to the node with the fewest replicas. A node with a full disk is the last choice.
+//! and there to the node with the fewest replicas. A node without room is the last choice.
+//! A partition waits for a node that is stopped, if only that can give it a further rack.
 //! A partition that all clients can reach keeps a replica that they can reach.
 
 use std::collections::BTreeMap;
@@ -9,7 +10,8 @@ use chronik_base::ids::NodeId;
 use crate::metadata::command::Move;
 use crate::metadata::heartbeat::FullDisks;
 use crate::metadata::image::Image;
-use crate::metadata::topology::{Node, PartitionRegistration};
+use crate::metadata::spread::Racks;
+use crate::metadata::topology::PartitionRegistration;
 
 /// The reason for which a partition can't leave a drained node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
@@ -26,6 +28,9 @@ pub enum DrainBlocker {
     /// The node that is to hold the new replica is fenced.
     #[error("moving to node {0}, which is fenced (start it, or drain it)")]
     Fenced(NodeId),
+    /// Without this node, which is fenced or stopping, the partition would be in too few racks.
+    #[error("waiting for node {0}, whose rack has no other node that runs (start it, or drain it)")]
+    RackAway(NodeId),
 }
 
 /// What keeps a partition from leaving a drained node. `None` if it is being moved, or will be as
@@ -157,10 +162,36 @@ fn target_without_drained(
     if partition.replicas.iter().any(is_reachable) && !target.iter().any(is_reachable) {
         return Err(DrainBlocker::NoAddresses);
     }
-    Ok(target)
+    match awaited_node(image, partition, &target) {
+        Some(node) => Err(DrainBlocker::RackAway(node)),
+        None => Ok(target),
+    }
 }
 
-/// The best node for one place in `target`. Nodes with full disks come last, and so do those that
+/// The stopped node for which a partition waits, instead of moving to `target`. A move to that node
+/// could not end. A partition that lacks a replica does not wait, because a further copy matters more
+/// than its rack.
+fn awaited_node(
+    image: &Image,
+    partition: &PartitionRegistration,
+    target: &[NodeId],
+) -> Option<NodeId> {
+    let (before, racks) = (partition.target(), Racks::of(image));
+    let replaces_dead =
+        |node: &NodeId| !target.contains(node) && image.active_epoch(*node).is_none();
+    let is_misplaced = |node: &NodeId| !before.contains(node) && racks.can_spare(*node, target);
+    if racks.is_spread(target)
+        || before.iter().any(replaces_dead)
+        || !target.iter().any(is_misplaced)
+    {
+        return None;
+    }
+    let lacking = || (image.nodes_for_replicas()).filter(|node| racks.adds_rack(node.id, target));
+    let are_away = lacking().all(|node| node.fenced || node.stopping);
+    lacking().next().filter(|_| are_away).map(|node| node.id)
+}
+
+/// The best node for one place in `target`. Nodes without room come last, and so do those that
 /// await addresses, unless clients reach another replica. Among equally good
 /// racks, a node that already has the partition's data from an earlier target comes first.
 fn replacement(
@@ -171,29 +202,18 @@ fn replacement(
     target: &[NodeId],
     place: usize,
 ) -> Option<NodeId> {
-    let others = || {
-        target
-            .iter()
-            .enumerate()
-            .filter(|(at, _)| *at != place)
-            .map(|(_, node)| *node)
-    };
-    let rack_of = |node: NodeId| image.node(node).and_then(|node| node.rack.as_deref());
-    let in_rack = |node: &Node| match node.rack.as_deref() {
-        Some(rack) => others()
-            .filter(|other| rack_of(*other) == Some(rack))
-            .count(),
-        None => 0,
-    };
-    let is_reached = others().any(|it| can_hold_replicas(image, it) && image.is_reachable(it));
+    let stays = |node: &NodeId| *node != target[place] && can_hold_replicas(image, *node);
+    let others: Vec<NodeId> = target.iter().copied().filter(stays).collect();
+    let is_reached = others.iter().any(|node| image.is_reachable(*node));
+    let racks = Racks::of(image);
     image
         .nodes_for_replicas()
         .filter(|node| !node.fenced && !node.stopping && !target.contains(&node.id))
         .min_by_key(|node| {
             (
-                full_disks.contains(&node.id),
+                full_disks.contains(&node.id) || counts.get(node.id) >= image.max_replicas(node.id),
                 !is_reached && image.awaits_addresses(node.id),
-                in_rack(node),
+                racks.sharing(node.id, &others),
                 image.is_degraded(node.id),
                 !partition.replicas.contains(&node.id),
                 counts.get(node.id),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::metadata::command::TopicPlacement;
 use crate::metadata::heartbeat::FullDisks;
 use crate::metadata::image::Image;
-use crate::metadata::placement::place_in;
+use crate::metadata::placement::{Replication, place_in};
 
 /// How long no further node must have registered, if there are fewer than the source had.
 const SETTLE_TIME: Duration = Duration::from_secs(3);
@@ -42,10 +42,10 @@ impl RestorePlacement {
         let mut placements = Vec::new();
         for (&topic, unplaced) in &image.restore.unplaced {
             let partitions = unplaced.partitions as usize;
-            let replication_factor = nodes.min(unplaced.replication_factor as usize);
+            let factor = nodes.min(unplaced.replication_factor as usize);
+            let replication = Replication::of_topic(image, &unplaced.name, factor);
             // This fails only while no node is alive.
-            let Ok(assignment) = place_in(image, full_disks, partitions, replication_factor, start)
-            else {
+            let Ok(assignment) = place_in(image, full_disks, partitions, replication, start) else {
                 break;
             };
             placements.push(TopicPlacement { topic, assignment });

@@ -3,7 +3,7 @@
 //!
 //! Each step moves a replica from the node with the most replicas to the given node with the
 //! fewest, as long as this makes them more even. So every move is necessary, and planning again
-//! after the moves gives an empty plan.
+//! after the moves gives an empty plan. Before that, `repair` spreads the partitions over the racks.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,9 +11,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_base::ids::{NodeId, PartitionEpoch, TopicId, TopicPartition};
 
 use crate::metadata::command::Move;
+use crate::metadata::heartbeat::FullDisks;
 use crate::metadata::image::Image;
+use crate::metadata::spread::{NodeKey as _, Racks};
 
 mod ranks;
+mod repair;
 #[cfg(test)]
 mod tests;
 
@@ -35,11 +38,15 @@ pub enum FillError {
 /// Plans the reassignments that even out the replicas and preferred leaders between `nodes` and the
 /// other nodes, and where possible also the replicas of each topic.
 ///
-/// Partitions that are being reassigned or have no leader are left as they are. No partition will
-/// be in fewer racks than before. Drained nodes are ignored, because their drains move their
+/// Partitions that are being reassigned or have no leader are left as they are. The others get
+/// into as many racks as possible, for which any node may get replicas. Drained nodes are ignored, because their drains move their
 /// replicas. Nodes that are no longer registered lose all their replicas, even if this needs many
 /// moves.
-pub fn fill_moves(image: &Image, nodes: &BTreeSet<NodeId>) -> Result<Vec<Move>, FillError> {
+pub fn fill_moves(
+    image: &Image,
+    full_disks: &FullDisks,
+    nodes: &BTreeSet<NodeId>,
+) -> Result<Vec<Move>, FillError> {
     for &id in nodes {
         let node = image.node(id).ok_or(FillError::Unknown(id))?;
         if image.drain(id).is_some() {
@@ -55,7 +62,7 @@ pub fn fill_moves(image: &Image, nodes: &BTreeSet<NodeId>) -> Result<Vec<Move>, 
             return Err(FillError::NoAddresses(id));
         }
     }
-    let mut plan = FillPlan::of(image, nodes);
+    let mut plan = FillPlan::of(image, full_disks, nodes);
     while plan.move_one() {}
     while plan.swap_leaders() {}
     Ok(plan.moves())
@@ -84,8 +91,7 @@ struct FillPlan<'a> {
     topic_counts: BTreeMap<(NodeId, TopicId), usize>,
     /// The partitions that can be moved away from a node, by topic, as indexes into `partitions`.
     movable_from: BTreeMap<NodeId, BTreeMap<TopicId, Vec<usize>>>,
-    /// Each registered node's rack as a number. The nodes without a rack count as one rack.
-    racks: BTreeMap<NodeId, usize>,
+    racks: Racks,
     /// For each pair of nodes (from, to): the topics of which a partition may be movable between
     /// them, each with its rank. See `ranks`.
     ranked_topics: BTreeMap<(NodeId, NodeId), BTreeSet<(isize, TopicId)>>,
@@ -95,7 +101,8 @@ struct FillPlan<'a> {
 }
 
 impl<'a> FillPlan<'a> {
-    fn of(image: &Image, nodes: &'a BTreeSet<NodeId>) -> Self {
+    /// The plan after the repairs of the spread.
+    fn of(image: &Image, full_disks: &FullDisks, nodes: &'a BTreeSet<NodeId>) -> Self {
         let zero = || {
             image
                 .nodes_for_replicas()
@@ -104,18 +111,6 @@ impl<'a> FillPlan<'a> {
         };
         let (replica_counts, leader_counts) = (zero(), zero());
         let (topic_counts, movable_from) = (BTreeMap::new(), BTreeMap::new());
-        let names: BTreeSet<Option<&str>> =
-            image.nodes().map(|node| node.rack.as_deref()).collect();
-        let number = |rack: Option<&str>| {
-            names
-                .iter()
-                .position(|name| *name == rack)
-                .expect("the list has the racks of all nodes")
-        };
-        let racks = image
-            .nodes()
-            .map(|node| (node.id, number(node.rack.as_deref())))
-            .collect();
         let mut plan = Self {
             nodes,
             partitions: Vec::new(),
@@ -123,7 +118,7 @@ impl<'a> FillPlan<'a> {
             leader_counts,
             topic_counts,
             movable_from,
-            racks,
+            racks: Racks::of(image),
             ranked_topics: BTreeMap::new(),
             #[cfg(test)]
             searched_topics: 0,
@@ -147,18 +142,6 @@ impl<'a> FillPlan<'a> {
             if partition.reassignment.is_some() || partition.leader.is_none() {
                 continue;
             }
-            let index = plan.partitions.len();
-            for node in target
-                .iter()
-                .filter(|node| !nodes.contains(node) && plan.replica_counts.contains_key(node))
-            {
-                plan.movable_from
-                    .entry(*node)
-                    .or_default()
-                    .entry(id.topic)
-                    .or_default()
-                    .push(index);
-            }
             let (before, target, epoch) =
                 (target.to_vec(), target.to_vec(), partition.partition_epoch);
             plan.partitions.push(MovablePartition {
@@ -168,8 +151,21 @@ impl<'a> FillPlan<'a> {
                 target,
             });
         }
+        plan.repair_spread(image, full_disks);
+        plan.find_movable();
         plan.rank_all_topics();
         plan
+    }
+
+    fn find_movable(&mut self) {
+        for (index, partition) in self.partitions.iter().enumerate() {
+            for node in &partition.target {
+                if !self.nodes.contains(node) && self.replica_counts.contains_key(node) {
+                    let topics = self.movable_from.entry(*node).or_default();
+                    topics.entry(partition.id.topic).or_default().push(index);
+                }
+            }
+        }
     }
 
     fn count(&mut self, node: NodeId, topic: TopicId, change: isize) {
@@ -218,27 +214,11 @@ impl<'a> FillPlan<'a> {
     }
 
     fn may_replace(&self, replicas: &[NodeId], from: NodeId, to: NodeId) -> bool {
-        if replicas.contains(&to) {
-            return false;
-        }
-        // Only the racks of these two nodes matter. A node that is no longer registered has no
-        // rack.
-        let Some(&left) = self.racks.get(&from) else {
-            return true;
-        };
-        let entered = self.racks[&to];
-        let others = || {
-            replicas
-                .iter()
-                .filter(|node| **node != from)
-                .map(|node| self.racks.get(node))
-        };
-        left == entered
-            || others().any(|rack| rack == Some(&left))
-            || others().all(|rack| rack != Some(&entered))
+        !replicas.contains(&to) && self.racks.keeps_spread(replicas, from, to)
     }
 
-    fn replace(&mut self, index: usize, from: NodeId, to: NodeId) {
+    /// Moves a replica, and counts it on its new node.
+    fn change_replica(&mut self, index: usize, from: NodeId, to: NodeId) {
         let partition = &mut self.partitions[index];
         let topic = partition.id.topic;
         let place = partition
@@ -250,9 +230,14 @@ impl<'a> FillPlan<'a> {
         if place == 0 {
             self.change_preferred_leader(from, to);
         }
-        let pairs = self.remove_ranks(topic, from, to);
         self.count(from, topic, -1);
         self.count(to, topic, 1);
+    }
+
+    fn replace(&mut self, index: usize, from: NodeId, to: NodeId) {
+        let topic = self.partitions[index].id.topic;
+        let pairs = self.remove_ranks(topic, from, to);
+        self.change_replica(index, from, to);
         self.add_ranks(topic, pairs);
         if let Some(given) = self
             .movable_from
@@ -300,8 +285,11 @@ impl<'a> FillPlan<'a> {
 
     fn moves(self) -> Vec<Move> {
         // `apply` would refuse a target with an unregistered node.
-        let registered =
-            |target: &[NodeId]| target.iter().all(|node| self.racks.contains_key(node));
+        let registered = |target: &[NodeId]| {
+            target
+                .iter()
+                .all(|node| node.rack_in(&self.racks).is_some())
+        };
         let changed = self
             .partitions
             .into_iter()

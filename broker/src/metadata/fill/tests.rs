@@ -3,7 +3,6 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::metadata::FullDisks;
 use crate::metadata::command::{Command, NewTopic};
 use crate::metadata::outcome::Outcome;
 use crate::metadata::placement::place;
@@ -70,7 +69,8 @@ fn loads(image: &Image) -> (Vec<usize>, Vec<usize>) {
 
 /// Starts the planned reassignments and returns how many replicas they add.
 fn fill(cluster: &mut Cluster, nodes: &[i32]) -> usize {
-    let moves = fill_moves(&cluster.image(), &named(nodes)).expect("all can be filled");
+    let moves =
+        fill_moves(&cluster.image(), &FullDisks::new(), &named(nodes)).expect("all can be filled");
     let count = moves.len();
     let outcome = cluster.apply(Command::BeginReassignment(moves));
     assert_eq!(outcome, Outcome::Partitions(vec![Ok(()); count]));
@@ -142,7 +142,8 @@ fn ten_thousand_partitions_of_which_racks_hold_most_back_are_planned_in_time() {
     let racks = ["a", "b", "c", "a", "b", "c", "a", "a"].map(Some);
     let cluster = grown(&racks, 2, &[(1_000, 3); 10], 0);
     let begun = std::time::Instant::now();
-    let moves = fill_moves(&cluster.image(), &named(&[6, 7])).expect("both can be filled");
+    let moves = fill_moves(&cluster.image(), &FullDisks::new(), &named(&[6, 7]))
+        .expect("both can be filled");
     let took = begun.elapsed();
     assert!(
         moves.len() > 4_000,
@@ -156,7 +157,7 @@ fn ten_thousand_partitions_of_which_racks_hold_most_back_are_planned_in_time() {
 fn a_move_does_not_search_all_topics() {
     let cluster = grown(&[None; 3], 1, &[(1, 1); 1_000], 0);
     let (image, nodes) = (cluster.image(), named(&[2]));
-    let mut plan = FillPlan::of(&image, &nodes);
+    let mut plan = FillPlan::of(&image, &FullDisks::new(), &nodes);
     let moves = std::iter::from_fn(|| plan.move_one().then_some(())).count();
     assert_eq!(moves, 333);
     assert!(plan.searched_topics < 2 * moves, "{}", plan.searched_topics);
@@ -182,7 +183,8 @@ fn what_is_moving_or_leaderless_stays() {
     cluster.create("other", 3, &[&[0], &[0]], 1);
     cluster.reassign("moving", &[1]);
     cluster.fence(1);
-    let moves = fill_moves(&cluster.image(), &named(&[2])).expect("it can be filled");
+    let moves =
+        fill_moves(&cluster.image(), &FullDisks::new(), &named(&[2])).expect("it can be filled");
     let other = cluster.first_partition_of("other").topic;
     assert!(
         moves.len() == 1 && moves[0].partition.topic == other,
@@ -201,7 +203,8 @@ fn replicas_of_nodes_that_are_gone_come_back_on_the_filled_ones() {
     });
     assert_eq!(fill(&mut cluster, &[3]), 10);
     assert_eq!(loads(&cluster.image()).0, [10, 10, 10]);
-    let again = fill_moves(&cluster.image(), &named(&[3])).expect("it can be filled");
+    let again =
+        fill_moves(&cluster.image(), &FullDisks::new(), &named(&[3])).expect("it can be filled");
     assert_eq!(again, vec![]);
 }
 
@@ -217,7 +220,7 @@ fn what_stays_on_a_node_that_is_gone_is_left_alone() {
         });
     }
     assert_eq!(
-        fill_moves(&cluster.image(), &named(&[4])),
+        fill_moves(&cluster.image(), &FullDisks::new(), &named(&[4])),
         Ok(vec![]),
         "it could take one of the two"
     );
@@ -235,7 +238,8 @@ fn a_node_that_can_take_nothing_is_refused() {
         (3, "node 3 is about to stop"),
         (9, "there is no node 9"),
     ] {
-        let refused = fill_moves(&cluster.image(), &named(&[0, node])).expect_err(why);
+        let refused =
+            fill_moves(&cluster.image(), &FullDisks::new(), &named(&[0, node])).expect_err(why);
         assert_eq!(refused.to_string(), why);
     }
 }
@@ -287,7 +291,7 @@ proptest! {
             let fewest = (total / nodes) * added + (total % nodes).saturating_sub(before);
             prop_assert_eq!(moved, fewest);
         }
-        let again = fill_moves(&image, &named(&new)).expect("all can be filled");
+        let again = fill_moves(&image, &FullDisks::new(), &named(&new)).expect("all can be filled");
         prop_assert_eq!(again, vec![]);
     }
 
@@ -302,7 +306,7 @@ proptest! {
         let cluster = grown(&racks, 2, &topics, start);
         let added = racks.len() as i32 - 2;
         let (image, nodes) = (cluster.image(), named(&[added, added + 1]));
-        let mut plan = FillPlan::of(&image, &nodes);
+        let mut plan = FillPlan::of(&image, &FullDisks::new(), &nodes);
         loop {
             let sources: Vec<NodeId> = plan.movable_from.keys().copied().collect();
             for from in sources {
@@ -328,7 +332,7 @@ proptest! {
         fill(&mut cluster, &new);
         let after = racks(&cluster.image());
         prop_assert!(before.iter().zip(&after).all(|(before, after)| before <= after));
-        let again = fill_moves(&cluster.image(), &named(&new)).expect("all can be filled");
+        let again = fill_moves(&cluster.image(), &FullDisks::new(), &named(&new)).expect("all can be filled");
         prop_assert_eq!(again, vec![]);
     }
 }

@@ -6,7 +6,7 @@ use chronik_base::ids::NodeId;
 use proptest::prelude::*;
 
 use crate::metadata::fill::{FillError, fill_moves};
-use crate::metadata::placement::place_in;
+use crate::metadata::placement::{Replication, place_in};
 use crate::metadata::testing::{Cluster, node};
 use crate::metadata::{
     ClusterVersion, Command, ElectionKind, FullDisks, ListenerEndpoints, codec, snapshot,
@@ -32,13 +32,13 @@ fn a_node_leads_once_it_has_its_addresses() {
     elect_preferred(&mut cluster, "t");
     assert_eq!(leader(&cluster, "t"), Some(1));
     let new = BTreeSet::from([NodeId::new(2)]);
-    let refused = fill_moves(&cluster.image(), &new);
+    let refused = fill_moves(&cluster.image(), &FullDisks::new(), &new);
     assert_eq!(refused, Err(FillError::NoAddresses(NodeId::new(2))));
 
     cluster.set_awaits_addresses(2, false);
     elect_preferred(&mut cluster, "t");
     assert_eq!(leader(&cluster, "t"), Some(2));
-    assert!(fill_moves(&cluster.image(), &new).is_ok());
+    assert!(fill_moves(&cluster.image(), &FullDisks::new(), &new).is_ok());
 }
 
 #[test]
@@ -96,7 +96,7 @@ proptest! {
     ) {
         let mut cluster = Cluster::of(6);
         let place = |cluster: &Cluster| {
-            place_in(&cluster.image(), &FullDisks::new(), 12, replicas, start).expect("enough nodes")
+            place_in(&cluster.image(), &FullDisks::new(), 12, Replication::without_minimum(replicas), start).expect("enough nodes")
         };
         let balanced = place(&cluster);
         for id in &awaiting {

@@ -4,7 +4,7 @@ use chronik_base::ids::NodeId;
 use proptest::prelude::*;
 
 use super::properties::{Choice, command};
-use crate::metadata::placement::place_in;
+use crate::metadata::placement::{Replication, place_in};
 use crate::metadata::testing::{Cluster, ids, node};
 use crate::metadata::{ClusterVersion, Command, Degradation, ElectionKind, FullDisks, Refused};
 
@@ -122,7 +122,13 @@ fn new_partitions_that_would_wait_for_a_degraded_node_avoid_it() {
     let mut cluster = Cluster::of(3);
     cluster.done(degrade(0, UNRELIABLE));
     for (factor, is_used) in [(1, false), (2, false), (3, true)] {
-        let placed = place_in(&cluster.image(), &FullDisks::new(), 6, factor, 0);
+        let placed = place_in(
+            &cluster.image(),
+            &FullDisks::new(),
+            6,
+            Replication::without_minimum(factor),
+            0,
+        );
         let placed = placed.expect("there are enough nodes").concat();
         assert_eq!(placed.contains(&NodeId::new(0)), is_used, "{factor}");
     }

@@ -16,4 +16,5 @@ mod remote_properties;
 mod replica_limit;
 mod restore;
 mod security;
+mod spread;
 mod versions;

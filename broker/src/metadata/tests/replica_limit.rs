@@ -3,7 +3,7 @@
 use chronik_base::ids::{NodeId, PartitionIndex};
 
 use crate::metadata::heartbeat::FullDisks;
-use crate::metadata::placement::place_in;
+use crate::metadata::placement::{Replication, place_in};
 use crate::metadata::testing::{Cluster, ids};
 use crate::metadata::topic_names::OFFSETS_TOPIC;
 use crate::metadata::{Command, ConfigResource, NewTopic, Refused, snapshot};
@@ -66,7 +66,14 @@ fn the_smallest_node_limits_the_partitions_of_the_cluster() {
 fn new_partitions_are_placed_around_a_node_without_room() {
     let image = cluster().image();
     for (partitions, uses_small) in [(3, true), (6, false)] {
-        let placed = place_in(&image, &FullDisks::new(), partitions, 2, 0).expect("placed");
+        let placed = place_in(
+            &image,
+            &FullDisks::new(),
+            partitions,
+            Replication::without_minimum(2),
+            0,
+        )
+        .expect("placed");
         assert_eq!(placed.concat().contains(&SMALL), uses_small);
         assert_eq!(image.check_room(&placed), Ok(()));
     }

@@ -181,6 +181,7 @@ impl From<RebalanceMove> for MoveRow {
             kind: match it.kind() {
                 MoveKind::Leadership => "leadership",
                 MoveKind::Relief => "relief",
+                MoveKind::Spread => "spread",
                 MoveKind::Replica | MoveKind::Unspecified => "replica",
             },
             topic: it.topic,

@@ -60,6 +60,7 @@ impl NodeBackend {
                 }
             }
         }
+        partitions.not_spread = image.partitions_not_spread() as u32;
         Cluster {
             controller: self.broker.metadata.leader().map(NodeId::get),
             cluster_version: image.cluster_version().get(),

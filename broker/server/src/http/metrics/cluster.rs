@@ -38,6 +38,15 @@ impl Collector for ClusterCollector {
         };
         let image = broker.metadata.image();
         encode_controller(&broker, &image, &mut encoder)?;
+        let not_spread = (
+            "chronik_partitions_not_spread",
+            "Partitions in the cluster that are in fewer racks than they could be",
+        );
+        encode_gauge(
+            &mut encoder,
+            not_spread,
+            image.partitions_not_spread() as f64,
+        )?;
         encode_rebalance(&image, &mut encoder)?;
         encode_damage(&image, &mut encoder)?;
         encode_degradation(image.degradation(broker.node), &mut encoder)?;
