@@ -3130,8 +3130,8 @@ spec:
                 description: |-
                   When existing partitions move to other nodes. `Manual`, the default, moves them only on
                   request. `OnScale` moves a fair share of the partitions to added nodes, once for each
-                  scale-up, after all of them have joined. `Continuous` does the same, and also keeps disk use,
-                  traffic and leaders of all nodes even.
+                  scale-up, after all of them have joined, and moves replicas that needlessly share a zone.
+                  `Continuous` does the same, and also keeps disk use, traffic and leaders of all nodes even.
                 enum:
                 - Manual
                 - OnScale
@@ -3285,8 +3285,8 @@ spec:
                   the load of the nodes is even. It is present with `rebalance: Continuous`, or while a node has
                   no partitions. `BackupHealthy`: the last backup is recent and complete. It is present with
                   `objectStorage`, and has no effect on `Ready`. `ZoneRedundant`: a majority of the voters
-                  survives the loss of any zone. It is present if there are several voters and their zones are
-                  known, and has no effect on `Ready`.
+                  survives the loss of any zone, and each partition is in as many zones as possible. It is absent if
+                  zones are unknown, is never `True` for a single voter, and has no effect on `Ready`.
                 items:
                   properties:
                     lastTransitionTime:

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use super::cloud_identity::IDENTITY_HASH;
 use super::object_storage::{CA_VOLUME, KEYS_VOLUME};
 use super::pod::CONFIG_HASH;
 use super::{DesiredCluster, DesiredPool, mirrors, pod};
@@ -16,6 +17,7 @@ pub fn changed_fields(desired: &DesiredCluster, pool: &DesiredPool, pod: &Value)
     let (old, new) = (broker(pod), broker(&template));
     let variables_differ = |parts: &[&str]| variables(old, parts) != variables(new, parts);
     let config_hash = |it: &Value| it["metadata"]["annotations"][CONFIG_HASH].clone();
+    let identity = |it: &Value| it["metadata"]["annotations"][IDENTITY_HASH].clone();
     let of_pool = |field: &str| format!("spec.pools[{}].{field}", pool.pool.name);
     let has_mirrors = |it: &Value| mirrors::has_volume(it, &desired.name);
     let listeners = [
@@ -50,6 +52,10 @@ pub fn changed_fields(desired: &DesiredCluster, pool: &DesiredPool, pod: &Value)
         (
             "spec.backup".to_owned(),
             variables_differ(&["CHRONIK_BACKUP_"]),
+        ),
+        (
+            "spec.inheritedMetadata".to_owned(),
+            identity(pod) != identity(&template),
         ),
         (
             "the volumes for the first ChronikMirror".to_owned(),

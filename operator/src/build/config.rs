@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 
-use super::{DesiredCluster, Kind, Object};
+use super::{DesiredCluster, Kind, Object, cloud_identity};
 use crate::names;
 
 /// The directory where the configuration file is mounted.
@@ -50,10 +50,12 @@ pub(super) fn file_with(settings: &BTreeMap<String, String>) -> String {
 }
 
 pub(super) fn config_map(desired: &DesiredCluster) -> Object {
+    let name = names::config_map(&desired.name);
+    let annotations = BTreeMap::from_iter(cloud_identity::config_map_annotation(desired));
     let value = json!({
         "apiVersion": "v1",
         "kind": "ConfigMap",
-        "metadata": desired.metadata(&names::config_map(&desired.name)),
+        "metadata": desired.metadata_with(&name, names::labels(&desired.name), annotations),
         "data": { FILE_NAME: config_file(desired) },
     });
     Object::new(Kind::ConfigMap, value)

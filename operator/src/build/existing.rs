@@ -1,7 +1,7 @@
 //! The cluster's objects that exist already, as far as new ones depend on them: what pods use has to
 //! stay, and an upgrade of the operator must not restart pods.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::containers::{ANY_IPV4, broker_container};
 use super::layout::{Layout, ListenerPort};
 use super::web_ports::{WebPort, is_new_console_setting};
-use super::{Kind, object_storage, restore};
+use super::{Kind, cloud_identity, object_storage, restore};
 use crate::certificates::listeners::CLIENTS_CA;
 use crate::crd::Restore;
 use crate::names;
@@ -44,6 +44,8 @@ pub struct ExistingObjects {
     unsynced_pods: usize,
     /// Whether the Secret [`names::mirrors_secret`] exists.
     has_mirrors: bool,
+    /// The hash of the first annotations for a [cloud identity](cloud_identity). `None` for a new cluster.
+    first_identity: Option<String>,
 }
 
 impl ExistingObjects {
@@ -84,6 +86,19 @@ impl ExistingObjects {
         self
     }
 
+    /// Adds the annotations of the cluster's ConfigMap.
+    #[must_use]
+    pub fn with_config_map(mut self, annotations: Option<&BTreeMap<String, String>>) -> Self {
+        if let Some(annotations) = annotations {
+            self.first_identity = Some(cloud_identity::first_hash(annotations));
+        }
+        self
+    }
+
+    pub(super) fn first_identity(&self) -> Option<&str> {
+        self.first_identity.as_deref()
+    }
+
     /// Says whether the Secret with the sources of mirrors exists.
     #[must_use]
     pub fn with_mirrors(mut self, has_mirrors: bool) -> Self {
@@ -104,6 +119,10 @@ impl ExistingObjects {
         let annotations = metadata.and_then(|metadata| metadata.annotations.as_ref());
         let hash = annotations.and_then(|all| all.get(names::TEMPLATE_HASH));
         self.template_hashes.extend(hash.cloned());
+        // If the ConfigMap was deleted, pods still show that the annotations are not the first ones.
+        if annotations.is_some_and(|all| all.contains_key(cloud_identity::IDENTITY_HASH)) {
+            self.first_identity = Some("unknown".to_owned());
+        }
         let Some(spec) = spec else { return };
         // Pods need the ServiceAccount that they name. If it was deleted, it is made again.
         if spec.service_account_name.as_deref() == Some(cluster) {

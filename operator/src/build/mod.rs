@@ -2,6 +2,7 @@
 //! server-side apply, and has only the fields that the operator manages.
 
 mod changes;
+mod cloud_identity;
 pub mod config;
 mod containers;
 mod earlier;

@@ -9,7 +9,8 @@ use super::containers::{
 use super::listener_settings::jwks_volume;
 use super::object_storage::DesiredStore;
 use super::{
-    DesiredCluster, DesiredPool, config, earlier, hash, mirrors, profile, restore, template_hash,
+    DesiredCluster, DesiredPool, cloud_identity, config, earlier, hash, mirrors, profile, restore,
+    template_hash,
 };
 use crate::certificates::CA;
 use crate::crd::{PoolTemplate, SecretRef};
@@ -62,6 +63,7 @@ fn current_template(desired: &DesiredCluster, pool: &DesiredPool) -> Value {
     let mut annotations = overrides.annotations.clone();
     let config_hash = config_hash(config::config_file(desired));
     annotations.insert(CONFIG_HASH.to_owned(), config_hash);
+    annotations.extend(cloud_identity::pod_annotation(desired));
     json!({
         "metadata": { "labels": labels, "annotations": annotations },
         "spec": spec(desired, pool, &overrides),

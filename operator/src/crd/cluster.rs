@@ -230,8 +230,8 @@ pub struct ChronikClusterSpec {
 
     /// When existing partitions move to other nodes. `Manual`, the default, moves them only on
     /// request. `OnScale` moves a fair share of the partitions to added nodes, once for each
-    /// scale-up, after all of them have joined. `Continuous` does the same, and also keeps disk use,
-    /// traffic and leaders of all nodes even.
+    /// scale-up, after all of them have joined, and moves replicas that needlessly share a zone.
+    /// `Continuous` does the same, and also keeps disk use, traffic and leaders of all nodes even.
     #[serde(default)]
     pub rebalance: Rebalance,
 

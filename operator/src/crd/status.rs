@@ -22,7 +22,7 @@ pub const LISTENERS_READY: &str = "ListenersReady";
 pub const BALANCED: &str = "Balanced";
 /// Condition type: the last backup is recent and complete. It has no effect on [`READY`].
 pub const BACKUP_HEALTHY: &str = "BackupHealthy";
-/// Condition type: a majority of the voters survives the loss of any zone. It has no effect on [`READY`].
+/// Condition type: voters and replicas are spread over the zones. It has no effect on [`READY`].
 pub const ZONE_REDUNDANT: &str = "ZoneRedundant";
 
 pub(super) const NOT_SEEN: &str = "The operator has not seen the resource yet.";
@@ -55,8 +55,8 @@ pub struct ChronikClusterStatus {
     /// the load of the nodes is even. It is present with `rebalance: Continuous`, or while a node has
     /// no partitions. `BackupHealthy`: the last backup is recent and complete. It is present with
     /// `objectStorage`, and has no effect on `Ready`. `ZoneRedundant`: a majority of the voters
-    /// survives the loss of any zone. It is present if there are several voters and their zones are
-    /// known, and has no effect on `Ready`.
+    /// survives the loss of any zone, and each partition is in as many zones as possible. It is absent if
+    /// zones are unknown, is never `True` for a single voter, and has no effect on `Ready`.
     pub conditions: Vec<Condition>,
     /// Number of ready nodes and of desired nodes, such as `3/3`.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -71,6 +71,8 @@ pub enum Step {
     CancelDrain(i32),
     /// Moves a share of the partitions to new nodes.
     Fill(Vec<i32>),
+    /// Moves replicas that share a zone to these nodes.
+    RepairSpread(Vec<i32>),
     /// Makes the preferred replicas the leaders of their partitions.
     ElectLeaders,
     /// Asks the brokers to balance their load. They change nothing if it is even. A rebalance in progress

@@ -18,7 +18,7 @@ use super::common::error::ReconcileError;
 use super::common::memory::ClusterMemory;
 use super::decide::cause::cause;
 use super::decide::desired::desired_cluster;
-use super::decide::{admission, cluster_state, settings};
+use super::decide::{admission, cluster_state, missing_identity, settings, zones};
 use super::observe::addresses::{self, Addresses};
 use super::observe::brokers::{ask_brokers, config_error};
 use super::observe::dereference::{ObservedObjects, dereference};
@@ -98,7 +98,7 @@ async fn run_phases(
 ) -> Result<Action, ReconcileError> {
     let now = Timestamp::now();
     let mut observed = dereference(context, cluster).await?;
-    // A broker reads its rack only when it starts, so nothing may delay this.
+    // A broker waits for its rack when it starts, so nothing may delay this.
     let rack_problem = rack_annotations::annotate(context, &observed, memory).await;
     routes::add_routes(context, &mut observed, memory).await;
     machines::observe(context, &observed, memory, now).await?;
@@ -157,6 +157,9 @@ async fn run_phases(
     cluster_state::add_only_copies(&mut state, &responses, memory).await;
     let restart_problem = restart::accept_rollouts(context, &observed, now).await;
     restart::mark_outdated(&observed, &mut state);
+    let cloud_problem = missing_identity::mark_outdated(&observed, &mut state, memory, now);
+    let rebalance = observed.cluster.spec.rebalance;
+    zones::add_spread_repair(rebalance, &responses, &mut state, memory, now);
     admission::add_pod_refusals(context, &observed, &undecided, &mut state, memory, now).await?;
     memory.filled.retain(|id| state.needs_fill(*id));
     let mut decision = lifecycle::decide(&state);
@@ -211,6 +214,7 @@ async fn run_phases(
         policy_problem,
         rack_problem,
         restart_problem,
+        cloud_problem,
         label_problem,
         address_problem,
         listeners.outdated_image(&state, &decision),

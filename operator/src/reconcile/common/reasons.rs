@@ -28,5 +28,8 @@ pub(crate) const ROUTES_UNAVAILABLE: &str = "RoutesUnavailable";
 /// The reason of the problem that a pod can't start before a restore has formed the cluster.
 pub(crate) const RESTORE_FAILED: &str = "RestoreFailed";
 
+/// The reason of the problem that a cloud's webhook has not given a pod its identity.
+pub(crate) const CLOUD_IDENTITY_MISSING: &str = "CloudIdentityMissing";
+
 /// The reason of conditions while a part of the spec waits for a newer cluster version.
 pub(crate) const VERSION_TOO_LOW: &str = "ClusterVersionTooLow";

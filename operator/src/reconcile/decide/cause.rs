@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use kube::ResourceExt;
 use serde_json::json;
 
+use super::missing_identity::missing_variables;
 use crate::build::{self, DesiredCluster};
 use crate::lifecycle::{ClusterState, kinds, lost_machine};
 use crate::names;
@@ -66,19 +67,22 @@ fn roll_cause(
     state: &ClusterState,
 ) -> Option<String> {
     let hashes = build::template_hashes(desired);
-    let (mut fields, mut is_requested) = (BTreeSet::new(), false);
+    let (mut fields, mut other_cause) = (BTreeSet::new(), None);
     for node in state.nodes.values().filter(|node| state.is_outdated(node)) {
         let name = &node.pod.as_ref()?.name;
         let pod = observed.pods.iter().find(|pod| pod.name_any() == *name)?;
         let pool = desired.pools.iter().find(|it| it.pool.name == node.pool)?;
         if pod.annotations().get(names::TEMPLATE_HASH) == hashes.get(&node.pool) {
-            is_requested = true;
+            other_cause = Some(match missing_variables(pod) {
+                Some(_) => "a pod lacks its cloud identity",
+                None => "a restart was requested",
+            });
         } else {
             fields.extend(build::changed_fields(desired, pool, &json!(**pod)));
         }
     }
     if fields.is_empty() {
-        return is_requested.then(|| "a restart was requested".to_owned());
+        return other_cause.map(str::to_owned);
     }
     Some(format!("{} changed", Vec::from_iter(fields).join(", ")))
 }

@@ -123,6 +123,7 @@ fn balancing_state(observed: &ObservedObjects, memory: &ClusterMemory) -> Balanc
             cluster.metadata.generation,
             Timestamp::now(),
         ),
+        spread_over: Vec::new(),
     }
 }
 

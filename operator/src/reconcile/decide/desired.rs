@@ -2,8 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use kube::ResourceExt;
+
 use crate::build::{self, DesiredCluster, DesiredPool, ExistingObjects};
 use crate::lifecycle::Decision;
+use crate::names;
 use crate::reconcile::common::context::Context;
 use crate::reconcile::observe::dereference::{ObservedObjects, all_pools, is_owned};
 use crate::reconcile::observe::volumes;
@@ -40,6 +43,7 @@ pub(crate) fn desired_cluster(
     let policy = objects.find(|((kind, _), it)| {
         *kind == build::Kind::NetworkPolicy && is_owned(it.as_ref(), &observed.uid)
     });
+    let config_map = (build::Kind::ConfigMap, names::config_map(&observed.name));
     let mirrors = context
         .stores
         .mirrors_version(&observed.namespace, &observed.name);
@@ -63,6 +67,7 @@ pub(crate) fn desired_cluster(
             &observed.pods,
         )
         .with_network_policy(policy.map(|(_, it)| &it.data))
+        .with_config_map(observed.objects.get(&config_map).map(|it| it.annotations()))
         .with_mirrors(mirrors.is_some()),
         spec,
     }

@@ -126,7 +126,7 @@ fn load_condition(results: &ReconcileResults) -> NewCondition {
         let message = "Disk use, traffic and leaders of all nodes are within the tolerance.";
         return NewCondition::new(BALANCED, true, "WithinTolerance", message);
     }
-    let message = "The load is uneven or a disk is above its limit, but no move would help. \
+    let message = "The load is uneven, a disk is above its limit, or replicas share a zone, but no move would help. \
                    `kubectl chronik rebalance NAME --dry-run` shows the load of each node.";
     NewCondition::new(BALANCED, false, "NoUsefulMove", message)
 }

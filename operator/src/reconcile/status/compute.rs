@@ -64,7 +64,7 @@ pub(crate) fn cluster_status(inputs: &StatusInputs<'_>) -> ChronikClusterStatus 
             .into_iter()
             .chain(balanced_condition(inputs.cluster, inputs.results))
             .chain(backup_condition(inputs.cluster, inputs.results))
-            .chain(zone_condition(&before, inputs.results))
+            .chain(zone_condition(inputs.cluster, inputs.results))
             .map(|condition| condition.with_transition_time(&before, inputs.now))
             .collect(),
         ready: Some(format!("{ready}/{desired}")),

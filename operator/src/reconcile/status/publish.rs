@@ -57,6 +57,7 @@ pub(crate) async fn publish_results(
     results.decision.problems.extend(unlabelled);
 
     results.balance_check.clone_from(&memory.balance_check);
+    results.spread_repair.clone_from(&memory.spread_repair);
     let unavoidable = unavoidable_partitions(&results, memory).await;
     let status = cluster_status(&StatusInputs {
         cluster: &observed.cluster,

@@ -4,6 +4,7 @@ use super::listeners::ListenerReport;
 use crate::admin::AdminResponses;
 use crate::lifecycle::{ClusterState, Decision, Problem};
 use crate::reconcile::common::memory::balance_check::BalanceCheck;
+use crate::reconcile::common::memory::spread_repair::SpreadRepair;
 use crate::reconcile::validate::identity::ClusterIdentity;
 
 #[derive(Debug, Default)]
@@ -20,6 +21,8 @@ pub(crate) struct ReconcileResults {
     pub(crate) cause: Option<String>,
     /// What the brokers last said about their load.
     pub(crate) balance_check: Option<BalanceCheck>,
+    /// What they last said about partitions that share a zone.
+    pub(crate) spread_repair: Option<SpreadRepair>,
     /// `None` without an identity.
     pub(crate) listeners: Option<ListenerReport>,
     /// A transient problem in its grace period. It is not in the decision.

@@ -117,16 +117,18 @@ fn backups(before: &ChronikClusterStatus, after: &ChronikClusterStatus) -> Optio
     }
 }
 
-/// A warning when the voters are found not to survive the loss of a zone.
+/// A warning when the cluster is found not to survive the loss of a zone, or for another reason than before.
 fn zones(before: &ChronikClusterStatus, after: &ChronikClusterStatus) -> Option<Transition> {
     let is_at_risk = |it: &&Condition| it.type_ == ZONE_REDUNDANT && it.status == "False";
     let present = after.conditions.iter().find(is_at_risk)?;
     let former = before.conditions.iter().find(is_at_risk);
-    former.is_none().then(|| Transition {
-        type_: EventType::Warning,
-        reason: present.reason.clone(),
-        note: present.message.clone(),
-    })
+    former
+        .is_none_or(|it| it.reason != present.reason)
+        .then(|| Transition {
+            type_: EventType::Warning,
+            reason: present.reason.clone(),
+            note: present.message.clone(),
+        })
 }
 
 /// What became of `spec.restore`, when the cluster has its first Raft leader.

@@ -90,6 +90,7 @@ pub(crate) async fn execute(
             }
             Ok(outcome)
         }
+        Step::RepairSpread(nodes) => Ok(repair_spread(context, observed, memory, nodes).await),
         Step::StartRebalance(options) => {
             Ok(check_balance(context, observed, memory, *options).await)
         }
@@ -116,6 +117,7 @@ fn metric_name(step: &Step) -> &'static str {
         Step::Drain(_) => "drain",
         Step::CancelDrain(_) => "cancel_drain",
         Step::Fill(_) => "fill",
+        Step::RepairSpread(_) => "repair_spread",
         Step::ElectLeaders => "elect_leaders",
         Step::StartRebalance(_) => "start_rebalance",
         Step::CancelRebalance => "cancel_rebalance",
@@ -392,6 +394,31 @@ async fn check_balance(
     StepOutcome::Done
 }
 
+/// Asks the brokers to spread partitions over the zones. The status has their answer, or the failure.
+async fn repair_spread(
+    context: &Context,
+    observed: &ObservedObjects,
+    memory: &mut ClusterMemory,
+    nodes: &[i32],
+) -> StepOutcome {
+    let request = |client, epoch| fill_nodes(client, Some(epoch), nodes.to_vec());
+    let answer = with_lease(context, memory, request).await;
+    let answer = answer.map_err(|status| root_cause(&status));
+    if let Err(why) = &answer {
+        let (cluster, namespace) = (&observed.name, &observed.namespace);
+        tracing::warn!(
+            cluster,
+            namespace,
+            why,
+            "the brokers did not spread partitions"
+        );
+    }
+    if let Some(repair) = &mut memory.spread_repair {
+        repair.request = Some((Timestamp::now(), answer));
+    }
+    StepOutcome::Done
+}
+
 async fn send(
     mut client: AdminClient,
     operator_epoch: Option<u64>,
@@ -447,7 +474,9 @@ async fn send(
         }))
         .await
         .map(drop),
-        Step::Fill(ref nodes) => fill_nodes(client, operator_epoch, nodes.clone()).await,
+        Step::Fill(ref nodes) => fill_nodes(client, operator_epoch, nodes.clone())
+            .await
+            .map(drop),
         Step::ElectLeaders => {
             let request = proto::ElectLeadersRequest {
                 operator_epoch,
@@ -461,7 +490,9 @@ async fn send(
             let request = proto::CancelRebalanceRequest { operator_epoch };
             write(client.cancel_rebalance(request)).await.map(drop)
         }
-        Step::StartRebalance(_) => unreachable!("this step has an answer to keep"),
+        Step::StartRebalance(_) | Step::RepairSpread(_) => {
+            unreachable!("these steps have an answer to keep")
+        }
         Step::Promote(node) => {
             let request = proto::PromoteVoterRequest {
                 operator_epoch,
@@ -502,11 +533,12 @@ async fn send(
     }
 }
 
+/// Returns how many partitions move.
 async fn fill_nodes(
     mut client: AdminClient,
     operator_epoch: Option<u64>,
     nodes: Vec<i32>,
-) -> Result<(), Status> {
+) -> Result<usize, Status> {
     let request = proto::FillNodesRequest {
         operator_epoch,
         nodes,
@@ -522,7 +554,7 @@ async fn fill_nodes(
             results.len()
         )));
     }
-    Ok(())
+    Ok(results.len())
 }
 
 fn failure_outcome(step: &Step, status: &Status) -> StepOutcome {

@@ -91,9 +91,10 @@ fn is_allowed(step: &Step, problem: &Problem) -> bool {
         }
         // New nodes may lack their names in the certificate, or their routes, so clients could not reach
         // leaders there.
-        CERTIFICATE_UNUSABLE | ROUTES_UNAVAILABLE => {
-            !matches!(step, Step::Fill(_) | Step::StartRebalance(_))
-        }
+        CERTIFICATE_UNUSABLE | ROUTES_UNAVAILABLE => !matches!(
+            step,
+            Step::Fill(_) | Step::RepairSpread(_) | Step::StartRebalance(_)
+        ),
         _ => true,
     }
 }

@@ -134,6 +134,7 @@ impl Simulation {
             balancing: BalancingState {
                 options: self.is_continuous.then(Balancing::default),
                 is_check_due: true,
+                spread_over: Vec::new(),
             },
             elections_left: self.elections_left,
             previous_operation: self.reported.map(str::to_owned),
@@ -313,6 +314,7 @@ impl Simulation {
             }
             Step::HoldClaim { .. }
             | Step::Fill(_)
+            | Step::RepairSpread(_)
             | Step::SetConfigs { .. }
             | Step::SetClusterVersion(_) => {
                 panic!("{step:?} is not needed")

@@ -11,7 +11,7 @@ use crate::lifecycle::{
     MACHINE_CORDONED, MACHINE_DOWN, POD_CANNOT_START, Problem, VOLUME_LOST, VOLUME_OFFLINE,
 };
 use crate::reconcile::common::reasons::{
-    FAILED_CREATE, FAILED_SCHEDULING, FORMER_OBJECT, RESTORE_FAILED,
+    CLOUD_IDENTITY_MISSING, FAILED_CREATE, FAILED_SCHEDULING, FORMER_OBJECT, RESTORE_FAILED,
 };
 
 /// A problem that is absent for this long is over. A broker in a crash loop runs for a
@@ -25,6 +25,8 @@ fn grace_period(reason: &str) -> Option<SignedDuration> {
         POD_CANNOT_START | RESTORE_FAILED | FAILED_CREATE | FORMER_OBJECT | VOLUME_OFFLINE => {
             Some(SignedDuration::from_mins(1))
         }
+        // The next pod may get it.
+        CLOUD_IDENTITY_MISSING => Some(SignedDuration::from_mins(1)),
         // A machine may restart, and its kubelet register again.
         MACHINE_DOWN | VOLUME_LOST => Some(SignedDuration::from_mins(1)),
         // An autoscaler may add a machine, and a drained one may be uncordoned after its maintenance.

@@ -5,14 +5,16 @@
 //! - [`grace_period`]: since when transient problems exist
 //! - [`machines`]: the machines of pods that don't serve, and since when they are missing
 //! - [`refused_steps`]: the steps that are not retried for a while
+//! - [`spread_repair`]: whether the brokers were asked to spread partitions over the zones
 
 pub(crate) mod balance_check;
 pub(crate) mod deadline;
 pub(crate) mod grace_period;
 pub(crate) mod machines;
 pub(crate) mod refused_steps;
+pub(crate) mod spread_repair;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::NodeAddress;
@@ -25,6 +27,7 @@ use deadline::Progress;
 use grace_period::TransientProblems;
 use machines::Machines;
 use refused_steps::RefusedSteps;
+use spread_repair::SpreadRepair;
 
 /// All of it is dispensable: a restarted operator finds it out again.
 #[derive(Default)]
@@ -43,6 +46,10 @@ pub(crate) struct ClusterMemory {
     /// How often the operator has asked for preferred leaders since it last stopped a node.
     pub(crate) elections: u32,
     pub(crate) balance_check: Option<BalanceCheck>,
+    /// `None` while all partitions are spread over the zones.
+    pub(crate) spread_repair: Option<SpreadRepair>,
+    /// The nodes whose pods lack their cloud identity.
+    pub(crate) missing_identities: BTreeMap<i32, MissingIdentity>,
     /// The last progress of the operation that is under way.
     pub(crate) progress: Option<Progress>,
     /// Transient problems.
@@ -66,6 +73,16 @@ pub(crate) struct ClusterMemory {
     pub(crate) expandable: HashMap<String, (Timestamp, bool)>,
     /// Why the API server refused larger volumes, and when, by pool and volume.
     pub(crate) refused_growth: HashMap<(String, String), (Timestamp, String)>,
+}
+
+/// A node's last pod whose broker has exited without the variables of its cloud identity.
+pub(crate) struct MissingIdentity {
+    pub(crate) pod: String,
+    pub(crate) uid: String,
+    /// How many pods of the node lacked them before this one.
+    pub(crate) earlier_pods: u32,
+    /// What it lacks and what to check, as words after its name.
+    pub(crate) explanation: String,
 }
 
 /// The answer to the dry run of a pod.

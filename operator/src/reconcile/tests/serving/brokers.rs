@@ -28,6 +28,13 @@ pub(super) struct FakeCluster {
     pub(super) offline: Vec<i32>,
     /// The replicas of each of them.
     pub(super) replicas_of_offline: Vec<i32>,
+    /// How many partitions are in too few racks, and how many are being moved.
+    pub(super) not_spread: u32,
+    pub(super) reassigning: u32,
+    /// Whether a fill finds no move for them.
+    pub(super) cannot_spread: bool,
+    /// The error for each partition of a fill.
+    pub(super) fill_error: String,
     /// Whether preferred leaders can't be elected.
     pub(super) refuses_elections: bool,
     /// How many moves would balance the load.
@@ -156,6 +163,8 @@ impl FakeCluster {
             nodes: self.nodes.clone(),
             partitions: Some(proto::PartitionCounts {
                 offline: self.offline.len() as u32,
+                not_spread: self.not_spread,
+                reassigning: self.reassigning,
                 ..proto::PartitionCounts::default()
             }),
             stop: self.stop.map(|node| proto::StopGrant {
@@ -195,12 +204,28 @@ impl FakeCluster {
         }
     }
 
-    /// The replicas are copied at once, and the former leaders stay.
-    fn fill(&mut self, request: proto::FillNodesRequest) {
+    /// The replicas are copied at once, and the former leaders stay. Moves to other racks only begin.
+    fn fill(&mut self, request: proto::FillNodesRequest) -> proto::FillNodesResponse {
         self.changes.push(format!("fill {:?}", request.nodes));
         for node in request.nodes {
             let node = &mut self.nodes[node as usize];
             (node.replicas, node.preferred_leaders) = (3 * LEADERS, LEADERS);
+        }
+        let moves = if self.cannot_spread {
+            0
+        } else {
+            self.not_spread
+        };
+        if self.fill_error.is_empty() {
+            self.not_spread -= moves;
+            self.reassigning += moves;
+        }
+        let result = proto::PartitionResult {
+            error: self.fill_error.clone(),
+            ..proto::PartitionResult::default()
+        };
+        proto::FillNodesResponse {
+            results: vec![result; moves as usize],
         }
     }
 

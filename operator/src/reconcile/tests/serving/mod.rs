@@ -3,6 +3,7 @@
 mod admission;
 mod balancing;
 mod brokers;
+mod cloud_identity;
 mod machines;
 mod object_storage;
 mod on_call;
@@ -81,11 +82,19 @@ impl Fixture {
         self.operator = Reconciler::with_admin_port(&self.server, self.leader.port);
     }
 
-    /// Makes the next check of the load due, as the passing of a minute does.
+    /// Makes the next check of the load due, and the next attempt to spread partitions, as the passing of a minute does.
     async fn let_a_minute_pass(&self) {
         let memory = self.operator.context().memory("default", "events");
-        if let Some(check) = &mut memory.lock().await.balance_check {
+        let mut memory = memory.lock().await;
+        if let Some(check) = &mut memory.balance_check {
             check.at -= jiff::SignedDuration::from_mins(1);
+        }
+        if let Some((at, _)) = memory
+            .spread_repair
+            .as_mut()
+            .and_then(|it| it.request.as_mut())
+        {
+            *at -= jiff::SignedDuration::from_mins(1);
         }
     }
 
