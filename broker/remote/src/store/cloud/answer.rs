@@ -8,6 +8,7 @@ use std::error::Error;
 use hyper::http::response::Parts;
 use hyper::{Method, StatusCode};
 
+use super::token_service::ServiceKind;
 use crate::store::{ErrorKind, Failure};
 
 const MAX_QUOTED_CHARACTERS: usize = 200;
@@ -56,9 +57,33 @@ impl Refusal<'_> {
     }
 
     /// What it means if the token service gives this answer.
-    pub(super) fn of_token_service(&self, service: &str) -> Failure {
-        let reason = format!("the token service {service} answered {}", self.text());
-        Failure::new(kind_of(self.head.status), reason)
+    pub(super) fn of_token_service(&self, origin: &str, service: ServiceKind) -> Failure {
+        use ErrorKind::{Denied, Transient};
+        let status = self.head.status;
+        let (kind, advice) = match (service, status.as_u16(), self.code().as_str()) {
+            (ServiceKind::AzureMetadata, 404 | 410, _) => (
+                Transient,
+                "; this passes when Azure has updated the service",
+            ),
+            (ServiceKind::AwsMetadata, 404, _) => (Denied, "; give the instance a role"),
+            // STS has not got the keys of the token's issuer, or not yet.
+            (_, 400, "InvalidIdentityToken" | "IDPCommunicationError") => (
+                Transient,
+                "; this often passes; if it lasts, check the OIDC provider in IAM and the token's audience",
+            ),
+            // The file is read again for each request.
+            (_, 400, "ExpiredToken" | "ExpiredTokenException") => {
+                (Transient, "; this passes when the token's file is renewed")
+            }
+            (_, 400, "Throttling" | "ThrottlingException" | "RequestLimitExceeded")
+            | (_, _, "temporarily_unavailable") => (Transient, ""),
+            _ => (kind_of(status), ""),
+        };
+        let text = self.text();
+        Failure::new(
+            kind,
+            format!("the token service {origin} answered {text}{advice}"),
+        )
     }
 
     fn header(&self, name: &str) -> Option<&str> {

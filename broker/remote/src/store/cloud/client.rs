@@ -23,6 +23,7 @@ use super::credentials::{
     SECRET_ACCESS_KEY, SERVICE_ACCOUNT, SESSION_TOKEN,
 };
 use super::gate::{self, Destination, Gate};
+use super::token_service::TokenService;
 use super::transport;
 
 /// The metadata service of AWS and of Azure.
@@ -339,7 +340,8 @@ impl Setup<'_> {
         };
         Ok(Gate {
             store: destination(store, self.config.ca_file.as_deref())?,
-            token_service: token_service.map(|it| destination(it, None)).transpose()?,
+            token_service: (token_service.map(|it| destination(it, None)).transpose()?)
+                .map(TokenService::new),
         })
     }
 

@@ -14,6 +14,7 @@ use object_store::client::{
 };
 
 use super::answer::{Refusal, causes};
+use super::token_service::TokenService;
 use crate::store::Failure;
 
 /// The longest answer that is not an object. A page of a listing has less than 2 MiB.
@@ -48,46 +49,55 @@ pub(super) fn origin(url: &Uri) -> Option<String> {
 #[derive(Debug, Clone)]
 pub(super) struct Gate {
     pub(super) store: Destination,
-    pub(super) token_service: Option<Destination>,
+    pub(super) token_service: Option<TokenService>,
 }
 
 impl Gate {
     async fn send(&self, mut request: HttpRequest) -> Result<HttpResponse, Failure> {
         let origin = origin(request.uri()).unwrap_or_default();
-        let is_store = origin == self.store.origin;
-        let mut destinations = std::iter::once(&self.store).chain(&self.token_service);
-        let Some(destination) = destinations.find(|it| it.origin == origin) else {
-            return Err(Failure::denied(format!(
-                "{origin} is neither the store nor the token service of its credentials"
-            )));
-        };
         let agent = HeaderValue::from_static(concat!("chronik/", env!("CARGO_PKG_VERSION")));
         request.headers_mut().insert(USER_AGENT, agent);
-        let method = request.method().clone();
+        if origin == self.store.origin {
+            let method = request.method().clone();
+            let judge = |refusal: &Refusal<'_>| refusal.of_store(&method);
+            return self.store.exchange(request, &origin, judge).await;
+        }
+        match &self.token_service {
+            Some(service) if service.origin() == origin => service.send(request).await,
+            _ => Err(Failure::denied(format!(
+                "{origin} is neither the store nor the token service of its credentials"
+            ))),
+        }
+    }
+}
+
+impl Destination {
+    /// Sends a request once. Errors call the server `name`, and `judge` says what its refusal means.
+    pub(super) async fn exchange(
+        &self,
+        request: HttpRequest,
+        name: &str,
+        judge: impl FnOnce(&Refusal<'_>) -> Failure,
+    ) -> Result<HttpResponse, Failure> {
         let limit = request.extensions().get::<BodyLimit>().map(|it| it.0);
-        let response = destination.transport.execute(request).await;
-        let (head, body) = response.map_err(|it| broken(&origin, &it))?.into_parts();
+        let response = self.transport.execute(request).await;
+        let (head, body) = response.map_err(|it| broken(name, &it))?.into_parts();
         if head.status.is_success() {
-            let body = read(body, limit.unwrap_or(MAX_ANSWER_BYTES), &origin).await?;
+            let body = read(body, limit.unwrap_or(MAX_ANSWER_BYTES), name).await?;
             return Ok(HttpResponse::from_parts(head, body.into()));
         }
         // The status says enough if the body can't be read.
-        let body = read(body, MAX_REFUSAL_BYTES, &origin).await;
+        let body = read(body, MAX_REFUSAL_BYTES, name).await;
         let body = body.unwrap_or_default();
-        let refusal = Refusal {
+        Err(judge(&Refusal {
             head: &head,
             body: &String::from_utf8_lossy(&body),
-        };
-        Err(if is_store {
-            refusal.of_store(&method)
-        } else {
-            refusal.of_token_service(&origin)
-        })
+        }))
     }
 }
 
 /// Reads a body into one allocation, which has the body's size if the answer says that.
-async fn read(mut body: HttpResponseBody, max_bytes: u64, origin: &str) -> Result<Bytes, Failure> {
+async fn read(mut body: HttpResponseBody, max_bytes: u64, server: &str) -> Result<Bytes, Failure> {
     let announced = body.size_hint().lower();
     let too_long = || Failure::too_long(max_bytes);
     if announced > max_bytes {
@@ -99,7 +109,7 @@ async fn read(mut body: HttpResponseBody, max_bytes: u64, origin: &str) -> Resul
         .try_reserve_exact(announced as usize)
         .map_err(|_| Failure::invalid(format!("there is no memory for its {announced} bytes")))?;
     while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|error| broken(origin, &error))?;
+        let frame = frame.map_err(|error| broken(server, &error))?;
         let data = frame.into_data().unwrap_or_default();
         if (bytes.len() + data.len()) as u64 > max_bytes {
             return Err(too_long());
@@ -110,10 +120,10 @@ async fn read(mut body: HttpResponseBody, max_bytes: u64, origin: &str) -> Resul
 }
 
 /// The outer errors only say at which step a request has failed.
-fn broken(origin: &str, error: &HttpError) -> Failure {
+fn broken(server: &str, error: &HttpError) -> Failure {
     let messages: Vec<String> = causes(error).skip(1).map(ToString::to_string).collect();
     let cause = messages.join(": ");
-    let reason = format!("the request to {origin} failed: {cause}");
+    let reason = format!("the request to {server} failed: {cause}");
     if cause.contains("invalid peer certificate") {
         return Failure::denied(format!(
             "{reason}; a private CA needs chronik.remote.ca.file"

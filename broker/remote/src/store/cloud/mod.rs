@@ -3,6 +3,7 @@
 //! The library builds and signs requests, and parses the answers. `client` sets it up, with the
 //! credentials that the settings name. All its requests pass `gate`, which lets them reach only the
 //! store and its token service, and then `transport`. `answer` says what a refusal means.
+//! `token_service` limits and repeats the requests for tokens.
 //!
 //! All of this runs on threads of its own, so that TLS and hashing don't delay the node's clients.
 
@@ -12,6 +13,7 @@ mod credentials;
 mod gate;
 #[cfg(test)]
 mod tests;
+mod token_service;
 mod transport;
 
 use std::ops::Range;

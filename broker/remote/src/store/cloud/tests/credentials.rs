@@ -4,6 +4,7 @@ use chronik_base::io::net::tls::testing::are_installed;
 use chronik_base::testing::skip;
 
 use super::super::gate::{Destination, Gate};
+use super::super::token_service::TokenService;
 use super::*;
 
 const S3_PUT: &str = "PUT https://bucket.s3.eu-west-1.amazonaws.com/prod/a/b";
@@ -11,8 +12,11 @@ const GCS_PUT: &str = "PUT https://storage.googleapis.com/bucket/prod%2Fa%2Fb";
 const AZURE_PUT: &str = "PUT https://account.blob.core.windows.net/bucket/prod/a/b";
 const AWS_TOKEN: &str = r#"{"AccessKeyId": "TEMPORARY", "SecretAccessKey": "s", "Token": "t",
     "Expiration": "2999-01-01T00:00:00Z"}"#;
-const OAUTH_TOKEN: &str =
+pub(super) const OAUTH_TOKEN: &str =
     r#"{"access_token": "bearer", "expires_in": 3600, "expires_on": "32472144000"}"#;
+pub(super) const STS_TOKEN: &str = "<R><AssumeRoleWithWebIdentityResult><Credentials><AccessKeyId>TEMPORARY</AccessKeyId>\
+    <SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken>\
+    <Expiration>2999-01-01T00:00:00Z</Expiration></Credentials></AssumeRoleWithWebIdentityResult></R>";
 
 /// Without their queries.
 fn lines(requests: &[Recorded]) -> Vec<&str> {
@@ -117,10 +121,7 @@ async fn a_web_identity_is_exchanged_once_and_its_token_is_in_no_error() {
         "the token service https://sts.eu-west-1.amazonaws.com answered 403 Forbidden: AccessDenied"
     );
     assert!(cloud.requests()[0].line.contains("Token=hunter2"));
-    let answer = "<R><AssumeRoleWithWebIdentityResult><Credentials><AccessKeyId>TEMPORARY</AccessKeyId>\
-        <SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken>\
-        <Expiration>2999-01-01T00:00:00Z</Expiration></Credentials></AssumeRoleWithWebIdentityResult></R>";
-    cloud.answer(200, &[], answer);
+    cloud.answer(200, &[], STS_TOKEN);
     let requests = cloud.put(&store).await;
     let exchange = "POST https://sts.eu-west-1.amazonaws.com/";
     assert_eq!(lines(&requests), [exchange, S3_PUT]);
@@ -244,7 +245,7 @@ async fn the_gate_lets_no_request_pass_to_another_server() {
     };
     let gate = Gate {
         store: destination("https://127.0.0.1"),
-        token_service: Some(destination("http://127.0.0.1:9")),
+        token_service: Some(TokenService::new(destination("http://127.0.0.1:9"))),
     };
     for (url, passes) in [
         ("https://127.0.0.1:443/a", true),

@@ -3,6 +3,7 @@
 mod answers;
 mod credentials;
 mod tls;
+mod token_services;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
