@@ -33,6 +33,7 @@ mod node;
 mod offset_reset;
 mod origin;
 mod pools;
+mod rebuild;
 pub mod reference;
 mod registry;
 mod remote;

@@ -20,6 +20,7 @@
 //! - `sick_nodes`: nodes that are slow, half reachable or flapping, and the writes that must succeed meanwhile
 //! - `trials`: how those two check the reaction to a single fault
 //! - `data_dirs`: nodes with several data directories, which fail and exchange replicas
+//! - `rebuilds`: runs in which the replicas of absent nodes move to others
 //! - `damage`: runs in which synced files are damaged
 //! - `coordinators`: runs with transactions and groups, which have their own load and rules
 //! - `object_storage`: runs with tiered topics, backups and a restore, likewise
@@ -49,6 +50,7 @@ mod network;
 mod object_storage;
 mod panics;
 mod producers;
+mod rebuilds;
 mod requests;
 mod scenario;
 mod sick_nodes;
@@ -204,6 +206,7 @@ async fn monitor(cluster: &Cluster) -> String {
         sleep(CHECK_INTERVAL).await;
         cluster.record_leaders();
         cluster.check_electable_replicas();
+        cluster.count_rebuilds();
         for machine in &cluster.machines {
             if machine.is_running() && machine.has_lost_power() {
                 machine.kill(true);

@@ -489,6 +489,7 @@ impl Machine {
         let settings = settings.chain(scenario.health.settings());
         let settings = settings.chain(scenario.expiry_settings());
         let settings = settings.chain(scenario.damage_settings());
+        let settings = settings.chain(scenario.rebuild_setting());
         let settings = settings.chain(store.into_iter().flat_map(BucketAccess::settings));
         let settings = settings.chain(site.into_iter().flat_map(Site::settings));
         load(

@@ -160,6 +160,8 @@ pub(super) struct Scenario {
     pub(super) delete_retention_ms: Option<u64>,
     /// Whether one node's clock is set far off. Records then expire by their age only.
     pub(super) has_wrong_clock: bool,
+    /// Whether the controller rebuilds the replicas of nodes that are away.
+    pub(super) has_rebuilds: bool,
 }
 
 impl Scenario {
@@ -248,6 +250,7 @@ impl Scenario {
             damage: None,
             delete_retention_ms: None,
             has_wrong_clock: false,
+            has_rebuilds: false,
         }
     }
 

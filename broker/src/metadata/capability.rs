@@ -51,6 +51,8 @@ pub enum Capability {
     LeaderRetention,
     /// The nodes keep out the voters that a quorum recovery has given up.
     QuorumRecovery,
+    /// The controller moves the replicas of a node that stays away.
+    Rebuilds,
     /// The metadata has the highest schema id, so that no loss in `_schemas` takes it along.
     ReservedSchemaIds,
     /// All nodes enforce the rules for topics, and the protection against deletion.
@@ -84,6 +86,7 @@ impl Capability {
             | Self::DegradedNodes
             | Self::LeaderRetention
             | Self::QuorumRecovery
+            | Self::Rebuilds
             | Self::ReservedSchemaIds
             | Self::TopicRules => ClusterVersion::SELF_HEALING,
         }

@@ -17,6 +17,7 @@ use super::endpoints::ListenerEndpoints;
 use super::features::FeatureUpdate;
 use super::mirror::{MirrorChange, MirrorCommand};
 use super::rebalance::RebalanceCommand;
+use super::rebuild::RebuildCommand;
 use super::remote::{RemoteChange, RemoteCommit};
 use super::restore::RestoreCommand;
 use super::timeline::{BackupRecord, TimelineCommand};
@@ -239,6 +240,8 @@ pub enum Command {
     CancelDrain(NodeId),
     /// Begins, advances or cancels a rebalance.
     Rebalance(RebalanceCommand),
+    /// Begins, advances or ends the rebuild of an absent node.
+    Rebuild(RebuildCommand),
     /// Changes what is known about partitions' logs in the object store. Returns a result for each
     /// partition.
     CommitRemoteLogs(Vec<RemoteCommit>),
@@ -376,6 +379,7 @@ impl Command {
             Self::ReserveSchemaIds(_)
             | Self::SetReplicaLimit { .. }
             | Self::SetRack { .. }
+            | Self::Rebuild(_)
             | Self::DegradeNode { .. }
             | Self::EndDegradation { .. } => ClusterVersion::SELF_HEALING,
             Self::UpdateFeatures(_) => ClusterVersion::COORDINATORS,

@@ -24,6 +24,7 @@ use super::membership::{Member, TargetRole, VotingRole};
 use super::mirror::Mirrors;
 use super::quorum_recovery::QuorumRecovery;
 use super::rebalance::Rebalance;
+use super::rebuild::Rebuild;
 use super::remote::RemoteLog;
 use super::restore::Restore;
 use super::timeline::{BackupRecord, TimelineClaim};
@@ -77,6 +78,7 @@ pub struct Image {
     pub(super) throttle: Option<u64>,
     /// The running rebalance, or else the last one.
     pub(super) rebalance: Option<Rebalance>,
+    pub(super) rebuild: Option<Rebuild>,
     pub(super) remote_logs: OrdMap<TopicPartition, RemoteLog>,
     pub(super) claim: Option<TimelineClaim>,
     pub(super) last_backup: Option<BackupRecord>,
@@ -139,6 +141,7 @@ impl Image {
             operator: None,
             throttle: None,
             rebalance: None,
+            rebuild: None,
             remote_logs: OrdMap::new(),
             claim: None,
             last_backup: None,

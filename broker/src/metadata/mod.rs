@@ -24,6 +24,7 @@
 //! - [`spread`]: the rule by which replicas are spread over racks
 //! - [`safety`], [`placement`] and [`fill`]: decisions that are made before a command is proposed
 //! - [`balance`] and [`rebalance`]: a plan that balances the load, and its state while it is executed
+//! - [`rebuild`]: the absent node whose replicas move to other nodes
 //! - [`heartbeat`] and [`controller`]: failure detection, elections and drains
 //! - [`clocks`]: compares the clocks that heartbeats report
 //! - [`replication_quota`]: the rate limits of replication, which are dynamic settings
@@ -63,6 +64,7 @@ mod proto;
 pub mod quorum;
 pub mod quorum_recovery;
 pub mod rebalance;
+pub mod rebuild;
 pub mod remote;
 mod replica_limit;
 pub mod replication_quota;

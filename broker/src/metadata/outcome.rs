@@ -148,6 +148,9 @@ pub enum Refused {
     /// The command's rebalance has ended, or another one has begun since the proposer read the image.
     #[error("a rebalance has begun or ended in the meantime")]
     RebalanceChanged,
+    /// The command's rebuild has ended, or may no longer begin.
+    #[error("the nodes or their rebuild have changed in the meantime")]
+    RebuildChanged,
     /// `ElectLeaders`: the preferred replica already leads, or, for an unclean election, the
     /// partition has a leader.
     #[error("the election is not needed")]

@@ -11,6 +11,7 @@ use super::codec::damage::{damaged_replica_from, damaged_replica_to};
 use super::codec::degradation::{degraded_from, degraded_to};
 use super::codec::mirror::{marks_from, marks_to, mirrors_from, mirrors_to};
 use super::codec::rebalance::{rebalance_from, rebalance_to};
+use super::codec::rebuild::{rebuild_from, rebuild_to};
 use super::codec::remote::{self, recovery_from, recovery_to};
 use super::codec::security::{
     acl_from, acl_to, mock_salt_key_from, quota_from, quota_to, scram_from, scram_to,
@@ -101,6 +102,7 @@ pub fn encode(image: &Image) -> Vec<u8> {
         operator: image.operator.as_ref().map(lease_to),
         throttle: image.throttle,
         rebalance: image.rebalance().map(rebalance_to),
+        rebuild: image.rebuild().map(rebuild_to),
         remote: remote::state_to(image),
         mirrors: mirrors_to(&image.mirrors),
         quorum_recoveries: image
@@ -132,6 +134,7 @@ pub fn decode(bytes: Bytes) -> Result<Image, DecodeError> {
     });
     image.throttle = snapshot.throttle;
     image.rebalance = snapshot.rebalance.map(rebalance_from).transpose()?;
+    image.rebuild = snapshot.rebuild.as_ref().map(rebuild_from).transpose()?;
     remote::load_state(&mut image, snapshot.remote.unwrap_or_default())?;
     image.mirrors = mirrors_from(snapshot.mirrors.unwrap_or_default())?;
     let recoveries = snapshot.quorum_recoveries.iter().map(quorum_recovery_from);

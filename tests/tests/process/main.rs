@@ -47,6 +47,7 @@ mod partitions;
 mod portable_io;
 mod racks;
 mod rebalance;
+mod rebuild;
 mod records;
 mod sasl;
 mod schema_commands;

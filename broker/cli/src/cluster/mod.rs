@@ -13,6 +13,7 @@ mod nodes;
 mod object_storage;
 mod reassign;
 mod rebalance;
+mod rebuild;
 mod scrub;
 mod status;
 mod upgrade;

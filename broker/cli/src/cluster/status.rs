@@ -13,6 +13,7 @@ use super::nodes::{NodeRow, nodes_table};
 use super::object_storage::ObjectStorageStatus;
 use super::reassign::{MoveRow, list_moves};
 use super::rebalance::RebalanceRow;
+use super::rebuild::RebuildRow;
 use super::upgrade::available_version;
 use super::voters::{self, RaftGroupStatus};
 use crate::Failure;
@@ -60,6 +61,7 @@ pub(super) struct ClusterStatus {
     drains: Vec<DrainRow>,
     /// The running rebalance, or else the last one.
     rebalance: Option<RebalanceRow>,
+    rebuild: Option<RebuildRow>,
     moves: Vec<MoveRow>,
     stop_granted_to: Option<i32>,
     operator: Option<String>,
@@ -153,6 +155,7 @@ impl ClusterStatus {
                 .collect(),
             drains: answer.drains.into_iter().map(DrainRow::from).collect(),
             rebalance: answer.rebalance.map(RebalanceRow::from),
+            rebuild: answer.rebuild.map(RebuildRow::from),
             stop_granted_to: answer.stop.map(|stop| stop.node),
             operator: answer.operator.map(|lease| lease.holder),
             throttle_bytes_per_second: answer.throttle_bytes_per_second,
@@ -253,6 +256,7 @@ fn to_text(status: &ClusterStatus) -> String {
     );
     lines.extend(status.mirrors.lines());
     lines.extend(status.drains.iter().map(DrainRow::line));
+    lines.extend(status.rebuild.iter().map(RebuildRow::line));
     let rebalance = status.rebalance.as_ref().filter(|it| it.is_running());
     lines.extend(rebalance.map(RebalanceRow::line));
     lines.extend(status.stop_granted_to.map(|node| {

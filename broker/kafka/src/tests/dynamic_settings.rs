@@ -34,8 +34,7 @@ fn applied(layers: &ConfigLayers) -> String {
         (
             broker.chronik_health_enable,
             broker.chronik_mirror_throttled_rate,
-            broker.chronik_rebuild_after_ms,
-            broker.chronik_rebuild_disk_limit_percent,
+            broker.rebuild_options(),
             broker.chronik_schema_registry_enable,
             broker.errors_deadletterqueue_auto_create_topics_enable,
             &broker.errors_deadletterqueue_topic_name_prefix,

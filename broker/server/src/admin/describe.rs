@@ -228,6 +228,7 @@ impl AdminService {
             throttle_bytes_per_second: image.reassignment_throttle(),
             widest_topic: widest_topic(&image),
             rebalance: describe_rebalance(&image, &sizes),
+            rebuild: self.describe_rebuild(&image),
             object_storage,
             doubted_clocks: (self.options.clock.doubted_clocks(self.options.node).iter())
                 .map(doubted_clock)

@@ -123,7 +123,7 @@ impl AdminService {
         join_all(reports).await.into_iter().collect()
     }
 
-    async fn load_report(&self, node: &Node) -> Result<LoadReport, String> {
+    pub(super) async fn load_report(&self, node: &Node) -> Result<LoadReport, String> {
         if node.id == self.options.node {
             return Ok(self.options.load.report());
         }

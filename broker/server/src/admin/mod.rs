@@ -18,6 +18,7 @@
 //! - `kafka_requests` passes requests that describe topics and groups on to Kafka's APIs.
 //! - `rebalance` plans, starts and cancels rebalances, with the `load_reports` of all nodes.
 //!   `rebalance_reports` describes them.
+//! - `rebuild` moves the replicas of a node that stays away, with the same reports.
 //! - `backups` takes backups, and has leaders upload for them. `object_storage` describes their state.
 //!   `restores` restores single topics, and takes the prefix back from a restored cluster.
 //! - `damage` describes damaged replicas, and accepts losses. `scrub` checks this node's logs.
@@ -45,6 +46,7 @@ pub mod proto;
 pub mod quorum;
 mod rebalance;
 mod rebalance_reports;
+mod rebuild;
 mod refusal;
 pub mod replica_plan;
 pub mod replica_sizes;

@@ -25,6 +25,7 @@ use super::health::NodeHealth;
 use super::storage::Storage;
 use super::tasks::TaskResult;
 use super::{METADATA_PLANE_ENDED, NodeError, failed, refused, upgrade};
+use crate::admin::AdminService;
 use crate::clock::{NodeClock, TimedHeartbeats};
 use crate::datadir::DataDir;
 
@@ -66,6 +67,13 @@ pub(super) async fn run_controller(
         .run_until_cancelled(controller.run(leadership, lost_peers, prober))
         .await
     {
+        None => Ok(()),
+        Some(()) => Err(METADATA_PLANE_ENDED.into()),
+    }
+}
+
+pub(super) async fn run_rebuilds(admin: AdminService, stop: CancellationToken) -> TaskResult {
+    match stop.run_until_cancelled(admin.rebuild_absent_nodes()).await {
         None => Ok(()),
         Some(()) => Err(METADATA_PLANE_ENDED.into()),
     }

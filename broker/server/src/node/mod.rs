@@ -422,6 +422,9 @@ impl Planes {
             &settings,
             load,
         );
+        replica_tasks.spawn("rebuild the replicas of absent nodes", |stop| {
+            lifecycle::run_rebuilds(admin.clone(), stop)
+        });
         let mut mirror_tasks = TaskGroup::new();
         let mirroring = mirror::start(
             mirror_setup,

@@ -16,8 +16,8 @@ use super::security::{
 };
 use super::{
     DecodeError, directory_from, directory_to, endpoints_from, endpoints_to, feature_level_from,
-    feature_level_to, mirror, node_from, node_to, rebalance, remote, replicas_from, replicas_to,
-    resource_from, resource_to, setting_to, settings_from, topic_id_from, topic_id_to,
+    feature_level_to, mirror, node_from, node_to, rebalance, rebuild, remote, replicas_from,
+    replicas_to, resource_from, resource_to, setting_to, settings_from, topic_id_from, topic_id_to,
     topic_partition_from, topic_partition_to, version_from,
 };
 use crate::metadata::command::{AlterPartition, Command, ElectionKind, Move, NewTopic};
@@ -170,6 +170,7 @@ fn command_from(message: proto::Command) -> Result<Command, DecodeError> {
         Kind::BeginDrain(message) => Command::BeginDrain(message.node.try_into()?),
         Kind::CancelDrain(message) => Command::CancelDrain(message.node.try_into()?),
         Kind::Rebalance(message) => Command::Rebalance(rebalance::command_from(message)?),
+        Kind::Rebuild(message) => Command::Rebuild(rebuild::command_from(message)?),
         Kind::CommitRemoteLogs(message) => {
             Command::CommitRemoteLogs(each_from(message.commits, remote::commit_from)?)
         }
@@ -426,6 +427,7 @@ fn kind_of(command: &Command) -> proto::command::Kind {
         Command::BeginDrain(node) => Kind::BeginDrain(proto::BeginDrain { node: node.get() }),
         Command::CancelDrain(node) => Kind::CancelDrain(proto::CancelDrain { node: node.get() }),
         Command::Rebalance(command) => Kind::Rebalance(rebalance::command_to(command)),
+        Command::Rebuild(command) => Kind::Rebuild(rebuild::command_to(command)),
         Command::CommitRemoteLogs(commits) => Kind::CommitRemoteLogs(proto::CommitRemoteLogs {
             commits: commits.iter().map(remote::commit_to).collect(),
         }),
@@ -552,7 +554,7 @@ fn election_kind_from(kind: proto::elect_leaders::Kind) -> Result<ElectionKind, 
     }
 }
 
-fn move_to(message: &Move) -> proto::Move {
+pub(super) fn move_to(message: &Move) -> proto::Move {
     proto::Move {
         partition: Some(topic_partition_to(message.partition)),
         target: replicas_to(&message.target),
@@ -560,7 +562,7 @@ fn move_to(message: &Move) -> proto::Move {
     }
 }
 
-fn move_from(message: &proto::Move) -> Result<Move, DecodeError> {
+pub(super) fn move_from(message: &proto::Move) -> Result<Move, DecodeError> {
     Ok(Move {
         partition: required_partition(message.partition.as_ref())?,
         target: replicas_from(&message.target)?,

@@ -19,6 +19,7 @@ mod directories;
 mod heartbeat;
 pub(super) mod mirror;
 pub(super) mod rebalance;
+pub(super) mod rebuild;
 pub(super) mod remote;
 pub(super) mod security;
 #[cfg(test)]

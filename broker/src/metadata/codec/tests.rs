@@ -9,6 +9,7 @@ use chronik_base::ids::{
 use uuid::Uuid;
 
 use super::{decode, encode};
+use crate::metadata::rebuild::{RebuildCommand, Shortage};
 use crate::metadata::testing::{Cluster, downgrade, ids, node, security_commands};
 use crate::metadata::{
     AlterPartition, ClusterVersion, Command, ConfigResource, ElectionKind, Endpoint, Feature, Move,
@@ -178,6 +179,22 @@ fn of_the_cluster() -> Vec<Command> {
     ]
 }
 
+fn of_rebuilds() -> [Command; 3] {
+    let (node, epoch) = (NodeId::new(3), BrokerEpoch::new(300));
+    let advance = RebuildCommand::Advance {
+        node,
+        roll_back: vec![partition()],
+        begin: vec![Move {
+            partition: partition(),
+            target: ids(&[2, 1]),
+            partition_epoch: Some(PartitionEpoch::new(5)),
+        }],
+        shortage: Some(Shortage::DiskSpace),
+    };
+    let begin = RebuildCommand::Begin { node, epoch };
+    [begin, advance, RebuildCommand::End(node)].map(Command::Rebuild)
+}
+
 #[test]
 fn each_command_has_its_golden_bytes() {
     let mut shown = String::new();
@@ -185,6 +202,7 @@ fn each_command_has_its_golden_bytes() {
         .into_iter()
         .chain(of_partitions())
         .chain(of_the_cluster())
+        .chain(of_rebuilds())
         .chain(security_commands(BrokerEpoch::new(300)))
     {
         let bytes = encode(&command);

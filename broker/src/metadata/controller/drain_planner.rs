@@ -114,10 +114,10 @@ fn needs_new_target(image: &Image, partition: &PartitionRegistration) -> bool {
 
 /// The number of replicas on each node after all reassignments in progress.
 #[derive(Default)]
-struct ReplicaCounts(BTreeMap<NodeId, usize>);
+pub(super) struct ReplicaCounts(BTreeMap<NodeId, usize>);
 
 impl ReplicaCounts {
-    fn of(image: &Image) -> Self {
+    pub(super) fn of(image: &Image) -> Self {
         let mut counts = BTreeMap::new();
         for (_, partition) in image.partitions() {
             for &node in partition.target() {
@@ -131,7 +131,7 @@ impl ReplicaCounts {
         self.0.get(&node).copied().unwrap_or(0)
     }
 
-    fn replace(&mut self, before: &[NodeId], after: &[NodeId]) {
+    pub(super) fn replace(&mut self, before: &[NodeId], after: &[NodeId]) {
         for node in before {
             if let Some(count) = self.0.get_mut(node) {
                 *count = count.saturating_sub(1);
@@ -154,7 +154,10 @@ fn target_without_drained(
     let mut target = partition.target().to_vec();
     for place in 0..target.len() {
         if !can_hold_replicas(image, target[place]) {
-            target[place] = replacement(image, full_disks, counts, partition, &target, place)
+            target[place] =
+                replacement(image, full_disks, counts, partition, &target, place, |_| {
+                    true
+                })
                 .ok_or(DrainBlocker::NoNode)?;
         }
     }
@@ -194,13 +197,14 @@ fn awaited_node(
 /// The best node for one place in `target`. Nodes without room come last, and so do those that
 /// await addresses, unless clients reach another replica. Among equally good
 /// racks, a node that already has the partition's data from an earlier target comes first.
-fn replacement(
+pub(super) fn replacement(
     image: &Image,
     full_disks: &FullDisks,
     counts: &ReplicaCounts,
     partition: &PartitionRegistration,
     target: &[NodeId],
     place: usize,
+    is_allowed: impl Fn(NodeId) -> bool,
 ) -> Option<NodeId> {
     let stays = |node: &NodeId| *node != target[place] && can_hold_replicas(image, *node);
     let others: Vec<NodeId> = target.iter().copied().filter(stays).collect();
@@ -209,6 +213,7 @@ fn replacement(
     image
         .nodes_for_replicas()
         .filter(|node| !node.fenced && !node.stopping && !target.contains(&node.id))
+        .filter(|node| is_allowed(node.id))
         .min_by_key(|node| {
             (
                 full_disks.contains(&node.id) || counts.get(node.id) >= image.max_replicas(node.id),

@@ -7,6 +7,7 @@
 //! - `health`: when a node that is alive is degraded, or fenced for its disk
 //! - [`drain_planner`]: where the replicas of drained nodes go
 //! - `rebalance_schedule`: when the moves of a rebalance begin
+//! - [`rebuild_planner`]: when and where the replicas of an absent node go
 //! - `restore_placement`: when and where restored topics get their replicas
 //! - [`decisions`]: all decisions, in [`Controller`]
 //! - [`driver`]: runs the controller with the clock, heartbeats and proposals
@@ -28,6 +29,7 @@ mod health;
 pub mod heartbeat_sessions;
 mod isolation;
 mod rebalance_schedule;
+pub mod rebuild_planner;
 mod restore_placement;
 #[cfg(test)]
 mod tests;

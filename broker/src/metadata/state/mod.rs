@@ -30,6 +30,7 @@ mod partitions;
 mod quorum_recovery;
 mod reassignment;
 mod rebalance;
+mod rebuild;
 mod remote;
 mod restore;
 mod security;
@@ -37,7 +38,7 @@ mod stop;
 mod topics;
 
 pub use cluster::PRODUCER_ID_BLOCK;
-pub(super) use reassignment::can_complete_reassignment;
+pub(super) use reassignment::{can_complete_reassignment, can_roll_back};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct State {
@@ -168,6 +169,7 @@ impl State {
             Command::BeginDrain(node) => self.begin_drain(node),
             Command::CancelDrain(node) => self.cancel_drain(node),
             Command::Rebalance(command) => self.change_rebalance(command),
+            Command::Rebuild(command) => self.change_rebuild(command),
             Command::CommitRemoteLogs(commits) => Ok(self.commit_remote_logs(&commits)),
             Command::RecordBackup(backup) => self.record_backup(backup),
             Command::RecordBackupCheck(check) => self.record_backup_check(check),

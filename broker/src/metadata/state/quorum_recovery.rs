@@ -64,7 +64,7 @@ impl State {
         let image = &mut self.image;
         let next_producer_id = image.next_producer_id.get().checked_add(PRODUCER_ID_JUMP);
         image.next_producer_id = ProducerId::new(next_producer_id.ok_or(EpochsExhausted)?);
-        (image.stop, image.operator) = (None, None);
+        (image.stop, image.operator, image.rebuild) = (None, None, None);
         image.degraded.clear();
         // The lost voters may have promoted their topics.
         image.mirrors = image.mirrors.restored();

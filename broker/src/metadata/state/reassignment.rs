@@ -141,6 +141,17 @@ pub(in crate::metadata) fn can_complete_reassignment(
         .count();
     partition.adding().all(|node| partition.isr.contains(&node))
         && in_sync >= min_insync.min(target.len()).max(1)
+        && !image.removes_needed_copy(partition)
+}
+
+/// Whether `CancelReassignment` would succeed.
+pub(in crate::metadata) fn can_roll_back(
+    partition: &PartitionRegistration,
+    min_insync: usize,
+) -> bool {
+    partition.reassignment.as_ref().is_some_and(|moving| {
+        !moving.is_refill && can_cancel_reassignment(partition, &moving.original, min_insync)
+    })
 }
 
 /// A reassignment can be cancelled if enough of the original replicas are in sync, or if no other

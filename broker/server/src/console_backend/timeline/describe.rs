@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use chronik_base::ids::NodeId;
 use chronik_console::facts::{Event, EventKind, LeaderChange, Severity};
+use chronik_core::metadata::rebuild::RebuildCommand;
 use chronik_core::metadata::{
     Command, ConfigResource, Degradation, ElectionKind, Image, PartitionRegistration, TopicChange,
     topic_names,
@@ -124,6 +125,12 @@ fn of_node(command: &Command, before: &Image, after: &Image) -> Option<Event> {
         }
         Command::CancelDrain(node) if before.drain(*node).is_some() => {
             (Kind::Drain, Info, *node, "is no longer being drained")
+        }
+        Command::Rebuild(RebuildCommand::Begin { node, .. }) => {
+            (Kind::Drain, Warning, *node, "is being rebuilt on others")
+        }
+        Command::Rebuild(RebuildCommand::End(node)) => {
+            (Kind::Drain, Info, *node, "is no longer being rebuilt")
         }
         Command::AdmitMember { node, .. } if before.member(*node).is_none() => {
             (Kind::Membership, Info, *node, "joined the cluster")

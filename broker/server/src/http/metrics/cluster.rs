@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use chronik_core::metadata::controller::rebuild_planner::RebuildStatus;
 use chronik_core::metadata::{Degradation, Image};
 use chronik_core::stream::{IsrCounters, Partition, ShrinkReason, TopicSettings as _};
 use chronik_kafka::Broker;
@@ -14,6 +15,7 @@ use prometheus_client::encoding::DescriptorEncoder;
 use super::damage::encode_damage;
 use super::encode::{encode_by_reason, encode_counter, encode_gauge, encode_gauge_family};
 use super::rebalance::encode_rebalance;
+use super::rebuild::encode_rebuild;
 
 /// Collects values from the metadata image and from this node's replicas.
 pub(super) struct ClusterCollector(Weak<Broker>);
@@ -48,6 +50,8 @@ impl Collector for ClusterCollector {
             image.partitions_not_spread() as f64,
         )?;
         encode_rebalance(&image, &mut encoder)?;
+        let options = broker.settings.broker(&image).rebuild_options();
+        encode_rebuild(RebuildStatus::of(&image, &options).as_ref(), &mut encoder)?;
         encode_damage(&image, &mut encoder)?;
         encode_degradation(image.degradation(broker.node), &mut encoder)?;
         encode_isr_changes(broker.partitions.isr_counters(), &mut encoder)?;

@@ -16,6 +16,7 @@ mod page;
 mod pools;
 mod process;
 mod rebalance;
+mod rebuild;
 mod series_encoder;
 mod share_groups;
 mod storage;
