@@ -194,7 +194,7 @@ fn awaited_node(
     lacking().next().filter(|_| are_away).map(|node| node.id)
 }
 
-/// The best node for one place in `target`. Nodes without room come last, and so do those that
+/// The best allowed node for one place in `target`. Nodes without room come last, and so do those that
 /// await addresses, unless clients reach another replica. Among equally good
 /// racks, a node that already has the partition's data from an earlier target comes first.
 pub(super) fn replacement(

@@ -113,7 +113,7 @@ impl RebuildPlanner {
         if is_ending || image.rebuild_hold(node).is_some() || free_slots(image) == 0 {
             return None;
         }
-        let targets = Targets::new(image, full_disks);
+        let targets = Targets::new(image, node, full_disks);
         let mut vacancies = self.vacancies(image, rebuild, options, full_disks, now);
         if vacancies.any(|it| targets.candidates(&it).is_ok()) {
             (now >= self.next_measurement).then_some(RebuildStep::Measure)
@@ -132,7 +132,7 @@ impl RebuildPlanner {
         now: Duration,
     ) -> Option<RebuildCommand> {
         let rebuild = image.rebuild()?;
-        let mut targets = Targets::new(image, full_disks);
+        let mut targets = Targets::new(image, rebuild.node, full_disks);
         let mut room = DiskRoom::new(image, reports, full_disks, options.disk_limit_percent);
         let (mut begin, mut shortage, slots) = (Vec::new(), None, free_slots(image));
         for vacancy in self.vacancies(image, rebuild, options, full_disks, now) {

@@ -98,7 +98,7 @@ impl RebuildStatus {
 
     fn count_partitions(&mut self, image: &Image) {
         let (node, full_disks) = (self.node, FullDisks::new());
-        let targets = Targets::new(image, &full_disks);
+        let targets = Targets::new(image, node, &full_disks);
         for topic in image.topics() {
             for (id, partition) in (topic.indexed()).filter(|(_, it)| it.replicas.contains(&node)) {
                 self.left += 1;

@@ -11,6 +11,7 @@ use crate::metadata::controller::drain_planner::{ReplicaCounts, replacement};
 use crate::metadata::heartbeat::FullDisks;
 use crate::metadata::image::Image;
 use crate::metadata::rebuild::Shortage;
+use crate::metadata::spread::Racks;
 use crate::metadata::topology::PartitionRegistration;
 
 /// The reason for which a partition can't leave an absent node.
@@ -85,26 +86,12 @@ impl<'a> Vacancy<'a> {
         target[self.place] = node;
         target
     }
-
-    /// Whether the replicas are in no fewer racks than before the rebuild, and no rack has more of them
-    /// than the fullest one had.
-    fn keeps_spread(&self, image: &Image, node: NodeId) -> bool {
-        let racks_and_most = |replicas: &[NodeId]| {
-            let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-            for rack in (replicas.iter()).filter_map(|it| image.node(*it)?.rack.as_deref()) {
-                *counts.entry(rack).or_default() += 1;
-            }
-            (counts.len(), counts.into_values().max().unwrap_or(1))
-        };
-        let moving = self.partition.reassignment.as_ref();
-        let before = racks_and_most(moving.map_or(&self.partition.replicas, |it| &it.original));
-        let after = racks_and_most(&self.target_with(node));
-        after.0 >= before.0 && after.1 <= before.1
-    }
 }
 
 pub(super) struct Targets<'a> {
     image: &'a Image,
+    absent: NodeId,
+    racks: Racks,
     full_disks: &'a FullDisks,
     /// The replicas that each node has or is getting, which is what its limit counts.
     held: BTreeMap<NodeId, u64>,
@@ -112,9 +99,11 @@ pub(super) struct Targets<'a> {
 }
 
 impl<'a> Targets<'a> {
-    pub(super) fn new(image: &'a Image, full_disks: &'a FullDisks) -> Self {
+    pub(super) fn new(image: &'a Image, absent: NodeId, full_disks: &'a FullDisks) -> Self {
         Self {
             image,
+            absent,
+            racks: Racks::of(image),
             full_disks,
             held: image.replicas_by_node(),
             counts: ReplicaCounts::of(image),
@@ -136,13 +125,23 @@ impl<'a> Targets<'a> {
         };
         let is_below_limit = |node| {
             let held = self.held.get(&node).copied().unwrap_or(0);
-            (image.replica_limit(node)).is_none_or(|max| held < u64::from(max))
+            held < image.max_replicas(node) as u64
         };
-        let keeps_spread = |node| vacancy.keeps_spread(image, node);
+        let keeps_spread = |node| self.keeps_spread(vacancy.partition, node);
         let nodes = alive.map(|node| node.id).collect();
         let nodes = narrow(nodes, &is_free, RebuildBlocker::NoNode)?;
         let nodes = narrow(nodes, &keeps_spread, RebuildBlocker::Spread)?;
         narrow(nodes, &is_below_limit, RebuildBlocker::ReplicaLimit)
+    }
+
+    /// Compares with the replicas before the rebuild. A node without a rack does not replace one that has
+    /// a rack, because it may well be in the same place as the others.
+    fn keeps_spread(&self, partition: &PartitionRegistration, node: NodeId) -> bool {
+        let has_rack = |id| self.image.node(id).is_some_and(|it| it.rack.is_some());
+        let moving = partition.reassignment.as_ref();
+        let original = moving.map_or(&partition.replicas, |it| &it.original);
+        (has_rack(node) || !has_rack(self.absent))
+            && self.racks.keeps_spread(original, self.absent, node)
     }
 
     /// Chooses a node, and counts the replica as its own from now on. Returns the partition's target.
