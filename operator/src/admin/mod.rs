@@ -12,4 +12,4 @@ mod view;
 
 pub use connections::{AdminResponses, BrokerConnections, Credentials, NodeAddress};
 pub(crate) use connections::{MAX_RESPONSE_BYTES, root_cause, write};
-pub use view::{broker_report, cluster_metadata, only_copies, stayed_active};
+pub use view::{broker_report, cluster_metadata, only_copies, stayed_active, stop_check};

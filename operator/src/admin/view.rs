@@ -4,12 +4,18 @@ use std::collections::BTreeMap;
 
 use super::connections::AdminResponses;
 use super::proto::{
-    DescribeClusterResponse, DescribeNodeResponse, IsSafeToStopResponse, RaftRole, RebalanceState,
+    DescribeClusterResponse, DescribeNodeResponse, IsSafeToStopResponse, RaftProgress, RaftRole,
+    RebalanceState,
 };
 use crate::lifecycle::{
     BrokerReport, ClusterMember, ClusterMetadata, LeaderlessPartition, OnlyCopies,
-    RunningRebalance, StopGrant,
+    RunningRebalance, StopCheck, StopGrant,
 };
+use crate::text::{count, first_names};
+
+/// A member of the Raft group that has not had the leader's whole log for this long lacks the metadata, and so
+/// does one that was silent for this long. The leader sends several heartbeats a second.
+const MAX_RAFT_LAG_MS: u64 = 5000;
 
 pub fn broker_report(response: &DescribeNodeResponse) -> BrokerReport {
     BrokerReport {
@@ -28,6 +34,8 @@ pub fn cluster_metadata(responses: &AdminResponses) -> Option<ClusterMetadata> {
         let member = members.entry(raft_member.node).or_default();
         member.wants_vote = raft_member.wants_vote;
         member.votes = matches!(raft_member.role(), RaftRole::Leader | RaftRole::Voter);
+        member.lacks_metadata = raft.leader != Some(raft_member.node)
+            && (raft_member.progress.as_ref()).is_some_and(|it| is_behind(it, raft.committed));
     }
     for node in &cluster.nodes {
         let member = members.entry(node.id).or_default();
@@ -63,6 +71,7 @@ pub fn cluster_metadata(responses: &AdminResponses) -> Option<ClusterMetadata> {
             node: grant.node,
             obstacle: stop_obstacle(responses.can_stop.as_ref()),
         }),
+        stop_check: None,
         under_replicated: partitions.under_replicated,
         offline: partitions.offline,
         leaderless: leaderless.collect(),
@@ -75,6 +84,27 @@ pub fn cluster_metadata(responses: &AdminResponses) -> Option<ClusterMetadata> {
             max_moves: it.max_moves,
         }),
     })
+}
+
+fn is_behind(progress: &RaftProgress, committed: u64) -> bool {
+    let is_long_ago = |ms: Option<u64>| ms.is_none_or(|ms| ms > MAX_RAFT_LAG_MS);
+    progress.receives_snapshot
+        || is_long_ago(progress.last_contact_ms)
+        || (progress.matched_index < committed && is_long_ago(progress.last_caught_up_ms))
+}
+
+/// Whether a node that lags can stop. Unlike a roll, this also needs another copy of each partition: the
+/// node's machine may be failing, so it may not come back.
+pub fn stop_check(node: i32, can_stop: &IsSafeToStopResponse) -> StopCheck {
+    let obstacle = match only_copies(Some(can_stop)) {
+        OnlyCopies::Partitions { names, total } => Some(format!(
+            "it has the only copy of {} ({}), which `chronik topic reassign` can move",
+            count(total, "partition"),
+            first_names(&names, total)
+        )),
+        _ => stop_obstacle(Some(can_stop)),
+    };
+    StopCheck { node, obstacle }
 }
 
 /// A partition as `chronik cluster elect` takes it.

@@ -73,6 +73,8 @@ pub struct DesiredCluster {
     pub owned_settings: BTreeSet<String>,
     /// How many pods others may evict at once.
     pub max_unavailable: i32,
+    /// The UID of the pod that the disruption budgets leave out.
+    pub evictable_pod: Option<String>,
     /// Whether the platform assigns the user and group ids of pods, as OpenShift does.
     pub assigned_ids: bool,
     pub existing: ExistingObjects,

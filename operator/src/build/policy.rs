@@ -129,6 +129,9 @@ fn port(number: i32) -> Value {
 /// early. Therefore the first budget counts only pods with the label [`names::IN_SYNC`], which the
 /// operator sets. The second budget forbids the eviction of pods without the label. They may have the last
 /// copy of some data, and only a running operator can find that out.
+///
+/// One pod can be left out of both. That takes its label [`names::EVICTABLE`] and its UID in the selectors, so
+/// either write ends it if the other is refused, and the pod's successor is protected without an operator.
 pub fn disruption_budgets(desired: &DesiredCluster) -> [Object; 2] {
     // Kubernetes would apply `maxUnavailable` to the pools that have a pod with the label, and a pool may
     // have only one pod. Pods that are about to be removed still count as available.
@@ -159,6 +162,10 @@ fn budget(
     (limit, pods): (&str, i32),
     operator: &str,
 ) -> Object {
+    let mut expressions = vec![json!({ "key": names::IN_SYNC, "operator": operator })];
+    if let Some(uid) = &desired.evictable_pod {
+        expressions.push(json!({ "key": names::EVICTABLE, "operator": "NotIn", "values": [uid] }));
+    }
     let value = json!({
         "apiVersion": "policy/v1",
         "kind": "PodDisruptionBudget",
@@ -167,7 +174,7 @@ fn budget(
             limit: pods,
             "selector": {
                 "matchLabels": names::selector(&desired.name),
-                "matchExpressions": [{ "key": names::IN_SYNC, "operator": operator }],
+                "matchExpressions": expressions,
             },
             "unhealthyPodEvictionPolicy": "AlwaysAllow",
         },

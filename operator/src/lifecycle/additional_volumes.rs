@@ -101,7 +101,12 @@ pub(super) fn await_version(state: &ClusterState) -> Recommendation {
             );
             Recommendation::problem(VOLUME_CHANGE, "ClusterVersionTooLow", message)
         }
-        _ => Recommendation::in_progress(VOLUME_CHANGE, format!("{need}. Waiting for it")),
+        _ => Recommendation::in_progress(
+            VOLUME_CHANGE,
+            format!(
+                "{need}. Waiting for it: the operator raises it once all nodes are up to date and answer"
+            ),
+        ),
     }
 }
 

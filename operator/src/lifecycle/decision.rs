@@ -27,6 +27,8 @@ pub struct Decision {
     pub problems: Vec<Problem>,
     /// How many pods the disruption budget lets others evict.
     pub max_unavailable: i32,
+    /// The pod that others may evict while the budget allows no eviction.
+    pub evictable: Option<PodRef>,
 }
 
 /// One step of an operation. Each is safe to retry. Steps on Kubernetes objects name the object

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use super::causes;
 use super::decision::Step;
 use super::kinds::SCALE_UP;
 use super::recommendation::Recommendation;
@@ -105,10 +106,13 @@ pub(super) fn fill_new_nodes(
     if !new.is_empty() {
         let serves = |id: &i32| metadata.members.contains_key(id) && !state.is_down(*id);
         let names = list(&new);
-        if !new.iter().all(serves) {
+        if let Some(id) = new.iter().find(|id| !serves(id)) {
+            let why = causes::of_node(state, *id);
             return Recommendation::in_progress(
                 SCALE_UP,
-                format!("Waiting until nodes {names} serve, to move partitions to them"),
+                format!(
+                    "Waiting until nodes {names} serve, to move partitions to them. Node {id} does not. {why}"
+                ),
             );
         }
         let awaits_addresses = |id: &&i32| {
@@ -119,7 +123,8 @@ pub(super) fn fill_new_nodes(
             return Recommendation::in_progress(
                 SCALE_UP,
                 format!(
-                    "Waiting until node {id} has addresses for all listeners, to move partitions to it"
+                    "Waiting until node {id} has addresses for all listeners, to move partitions to it. The condition \
+                     ListenersReady says which one is missing"
                 ),
             );
         }

@@ -4,6 +4,7 @@
 //!
 //! A node that has failed gets nothing back here, because it may fail again.
 
+use super::causes;
 use super::decision::Step;
 use super::kinds::{FORM, RECOVER, RESTORE, ROLL, UPGRADE};
 use super::recommendation::Recommendation;
@@ -67,8 +68,9 @@ pub(super) fn end_roll(state: &ClusterState) -> Recommendation {
         }
         let members = lagging.iter().filter_map(|id| state.member(*id));
         let message = format!(
-            "Waiting until all replicas on {} are in sync",
-            nodes(&lagging)
+            "Waiting until all replicas on {} are in sync. {}",
+            nodes(&lagging),
+            causes::of_copying(&lagging)
         );
         Recommendation::in_progress(kind, message)
             .with_replicas_to_copy(members.map(|it| it.out_of_sync).sum())

@@ -3,6 +3,7 @@
 //! Nothing is marked. Each claim is deleted only if all guards allow it at that moment, so a machine that
 //! returns, or another node that fails, ends a replacement that has begun.
 
+use super::causes;
 use super::decision::{PodRef, Step};
 use super::kinds::VOLUME_REPLACEMENT;
 use super::lost_volumes::{VOLUME_NEEDED, describe_only_copies};
@@ -16,6 +17,8 @@ use crate::text::nodes;
 enum Guard {
     /// It is replaced once this has happened.
     Until(String),
+    /// It is replaced once this other node serves.
+    Node(i32),
     /// It is kept for this reason, which may last.
     Because(String),
 }
@@ -43,6 +46,9 @@ fn recommend(state: &ClusterState, id: i32) -> Option<Recommendation> {
         Some(Guard::Until(event)) => {
             Recommendation::in_progress(VOLUME_REPLACEMENT, waiting(&loss, &event))
         }
+        Some(Guard::Node(other)) => {
+            Recommendation::in_progress(VOLUME_REPLACEMENT, waiting_for(state, &loss, other))
+        }
         Some(Guard::Because(why)) => {
             let message = format!(
                 "The operator does not replace a volume, because {why}: {loss}. Bring the machine back if you can. To give \
@@ -59,11 +65,17 @@ fn waiting(loss: &str, event: &str) -> String {
     format!("Waiting to replace a volume until {event}: {loss}")
 }
 
+fn waiting_for(state: &ClusterState, loss: &str, other: i32) -> String {
+    let message = waiting(loss, &format!("node {other} is back"));
+    format!("{message}. {}", causes::of_other_node(state, other))
+}
+
 /// What the replacement of a node's volume waits for.
 pub(super) fn wait_message(state: &ClusterState, id: i32) -> Option<String> {
     next_claim(state, id)?;
     match guard(state, id, state.nodes[&id].pod.as_ref()?)? {
         Guard::Until(event) => Some(waiting(&lost_machine(state, id)?, &event)),
+        Guard::Node(other) => Some(waiting_for(state, &lost_machine(state, id)?, other)),
         Guard::Because(_) => None,
     }
 }
@@ -129,7 +141,7 @@ fn guard(state: &ClusterState, id: i32, pod: &PodState) -> Option<Guard> {
         |other: &i32| next_claim(state, *other).is_some() || state.has_lost_volume(*other);
     // Among them is the node whose volume was replaced last.
     if let Some(other) = away.iter().find(|it| !is_beyond_return(it)) {
-        return Some(Guard::Until(format!("node {other} is back")));
+        return Some(Guard::Node(*other));
     }
     // So many machines rarely fail at once. More likely a zone is cut off, or the Nodes were deleted by mistake.
     if away.len() > 1 && away.len() * 3 >= metadata.members.len() {

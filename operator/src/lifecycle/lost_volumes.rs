@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use super::causes;
 use super::decision::{PodRef, Problem, Step};
 use super::kinds::VOLUME_REPLACEMENT;
 use super::recommendation::Recommendation;
@@ -150,6 +151,21 @@ pub(super) fn delete_lost_volume(
     ))
 }
 
+/// What to do about a node that keeps lost volumes from being replaced. It may have lost its own.
+fn advice_for_others(state: &ClusterState) -> Option<String> {
+    let mut down = state.down().into_iter();
+    let other = down.find(|id| !state.has_lost_volume(*id))?;
+    let why = causes::of_other_node(state, other);
+    Some(match &state.nodes[&other].pod {
+        Some(pod) => format!(
+            " {why}. If its volume is lost too, annotate pod {} with {}=true.",
+            pod.name,
+            names::REPLACE_VOLUME
+        ),
+        None => format!(" {why}."),
+    })
+}
+
 /// Replaces lost volumes of nodes whose brokers are not running. Such a node has nothing to move
 /// away.
 ///
@@ -167,7 +183,8 @@ pub(super) fn replace_lost_volumes(state: &ClusterState) -> Recommendation {
         if !is_only_node && !others_serve {
             let message = format!(
                 "The volume of node {id} is not replaced while another node is down or there is no Raft leader, because it \
-                 may hold the last copy of some data. Bring the other nodes back first."
+                 may hold the last copy of some data. Bring the other nodes back first.{}",
+                advice_for_others(state).unwrap_or_default()
             );
             return Recommendation::problem(VOLUME_REPLACEMENT, VOLUME_NEEDED, message);
         }

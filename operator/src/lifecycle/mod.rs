@@ -7,7 +7,9 @@
 
 mod additional_volumes;
 mod balancing;
+mod causes;
 mod decision;
+mod evictions;
 mod fill;
 pub mod kinds;
 mod leaders;
@@ -16,6 +18,7 @@ mod lost_volumes;
 mod machines;
 mod problems;
 mod recommendation;
+mod replacements;
 mod replicas;
 mod restore;
 mod roll;
@@ -33,6 +36,7 @@ mod wait;
 pub use additional_volumes::LOG_DIRS_VERSION;
 pub use balancing::{BalancingState, RunningRebalance};
 pub use decision::{ClaimRef, Decision, Operation, PodRef, Problem, Step};
+pub use evictions::{StopCheck, evictable_pod, eviction_note, max_unavailable, only_lagging_node};
 pub use leaders::MAX_ELECTIONS;
 pub use machines::{
     MACHINE_CORDONED, MACHINE_DOWN, Machine, MachineState, VOLUME_LOST, lost_machine,
@@ -60,6 +64,8 @@ pub fn decide(state: &ClusterState) -> Decision {
         ..Decision::default()
     };
     let identities_match = decision.problems.is_empty();
+    // It comes before a refused drain, of which it is the cause.
+    decision.problems.extend(replacements::circular_wait(state));
     // Growing a volume disturbs no broker, so it is allowed even if a pod runs the wrong node.
     let mut next = suspension::resume(state)
         .or_else(|| storage::change_storage_classes(state))
@@ -78,6 +84,7 @@ pub fn decide(state: &ClusterState) -> Decision {
             .or_else(|| lost_machines::replace_volumes(state))
             .or_else(|| scale::cancel_drains(state))
             .or_else(|| scale::drain_dead_nodes(state))
+            .or_else(|| voters::replace_dead(state))
             .or_else(|| roll::replace_outdated_pods(state))
             .or_else(|| settings::update(state))
             .or_else(|| restore::await_partitions(state))
@@ -91,7 +98,8 @@ pub fn decide(state: &ClusterState) -> Decision {
             .or_else(|| scale::delete_empty_pools(state))
             .or_else(|| fill::fill_new_nodes(state, &decision.fill))
             .or_else(|| roll::cancel_unneeded_stop(state))
-            .or_else(|| lost_volumes::await_other_copies(state));
+            .or_else(|| lost_volumes::await_other_copies(state))
+            .or_else(|| wait::report_drained_nodes(state));
         // Any other operation may be the upgrade that the volumes wait for.
         if next == Recommendation::Nothing {
             next =
@@ -126,24 +134,13 @@ pub fn decide(state: &ClusterState) -> Decision {
     decision.problems.extend(problems::full_disks(state));
     decision.problems.extend(problems::offline_volumes(state));
     decision.problems.extend(problems::node_without_pool(state));
-    decision.problems.extend(problems::lost_voter(state));
     machines::add_problems(state, &mut decision.problems);
+    decision.evictable = evictable_pod(state);
     decision.max_unavailable = max_unavailable(state);
     if decision.max_unavailable == 0 || is_pod_unavailable(state) {
         delete_instead_of_evicting(state, &mut decision.step);
     }
     decision
-}
-
-/// How many nodes may be evicted at once: one while all data is in sync and its pod would come back,
-/// otherwise none.
-pub fn max_unavailable(state: &ClusterState) -> i32 {
-    // Before the StatefulSets have the size 0, the nodes serve as usual.
-    if state.suspended && state.pools.iter().all(|pool| pool.stopped) {
-        return suspension::MAX_UNAVAILABLE;
-    }
-    let pods_return = state.pools.iter().all(|pool| pool.pod_refusal.is_none());
-    i32::from(pods_return && problems::wrong_identities(state).is_empty() && is_healthy(state))
 }
 
 /// Whether a StatefulSet lacks a pod that is ready and was in sync. The disruption budget counts such a pod

@@ -144,34 +144,6 @@ pub(super) fn node_without_pool(state: &ClusterState) -> Option<Problem> {
     })
 }
 
-/// A surplus voter that has neither a pod nor a volume, so it never comes back. The operator makes it
-/// a learner once it has a replacement, but not while a node is down that the spec asks for.
-pub(super) fn lost_voter(state: &ClusterState) -> Option<Problem> {
-    let metadata = state.metadata.as_ref()?;
-    if !state.down().iter().any(|id| state.is_desired(*id)) {
-        return None;
-    }
-    let is_lost = |id: i32| {
-        let node = &state.nodes.get(&id)?;
-        let pool = state.pool(&node.pool)?;
-        let size = pool
-            .desired_replicas
-            .max(pool.current_replicas.unwrap_or(0));
-        Some(node.pod.is_none() && node.claim.is_none() && node.ordinal >= size)
-    };
-    let (id, _) = metadata.members.iter().find(|(id, member)| {
-        let is_dead = !member.is_active();
-        is_dead && (member.votes || member.wants_vote) && is_lost(**id) == Some(true)
-    })?;
-    Some(Problem {
-        reason: "VoterLost",
-        message: format!(
-            "Node {id} is a voter of the Raft group, but has neither a pod nor a volume any more. To fix this, {}.",
-            removal(*id)
-        ),
-    })
-}
-
 /// Names one of a pool's volumes, after words such as "the volumes of".
 pub(super) fn pool_volume(pool: &str, volume: &str) -> String {
     match names::entry_of_volume(volume) {

@@ -14,11 +14,11 @@ use std::collections::BTreeSet;
 
 use super::decision::{PodRef, Step};
 use super::kinds::{FORM, ROLL, VOLUME_REPLACEMENT};
-use super::leaders;
 use super::lost_volumes::delete_lost_volume;
 use super::recommendation::Recommendation;
 use super::state::{ClusterMember, ClusterMetadata, ClusterState, NodeState, PodState, StopGrant};
 use super::wait::{await_nodes, await_replicas, first_to_await, kind_of_wait, wait_for_node};
+use super::{causes, leaders, voters};
 
 /// Reports the pools whose pods stay, because Kubernetes would not create new ones.
 pub(super) fn report_refused_pods(state: &ClusterState) -> Recommendation {
@@ -80,27 +80,29 @@ pub(super) fn restore_raft_leader(state: &ClusterState) -> Recommendation {
         } else {
             FORM
         };
-        return Recommendation::in_progress(
-            kind,
-            "Waiting for a Raft leader: a majority of the voters must run",
-        );
+        let why = causes::of_missing_leader(state);
+        let message =
+            format!("Waiting for a Raft leader: a majority of the voters must run. {why}");
+        return Recommendation::in_progress(kind, message);
     }
     // A pod that fits on no machine may never run, so nothing waits for it.
-    let is_restarting = |node: &&NodeState| {
+    let is_restarting = |(_, node): &(&i32, &NodeState)| {
         node.pod
             .as_ref()
             .is_none_or(|pod| pod.terminating || !(pod.running || pod.unschedulable))
     };
-    let mut expected = state.nodes.values().filter(|node| {
+    let mut expected = state.nodes.iter().filter(|(_, node)| {
         state
             .pool(&node.pool)
             .and_then(|pool| pool.current_replicas)
             .is_some_and(|current| node.ordinal < current)
     });
-    if let Some(node) = expected.find(is_restarting) {
+    if let Some((id, node)) = expected.find(is_restarting) {
         let message = format!(
-            "There is no Raft leader. Waiting until pod {} of pool {} runs",
-            node.ordinal, node.pool
+            "There is no Raft leader. Waiting until pod {} of pool {} runs. {}",
+            node.ordinal,
+            node.pool,
+            causes::of_node(state, *id)
         );
         return with_progress(state, Recommendation::wait(ROLL, message));
     }
@@ -118,7 +120,10 @@ pub(super) fn restore_raft_leader(state: &ClusterState) -> Recommendation {
         }
         None => Recommendation::wait(
             ROLL,
-            "Waiting for a Raft leader, which decides whether a node may stop",
+            format!(
+                "Waiting for a Raft leader, which decides whether a node may stop. {}",
+                causes::of_missing_leader(state)
+            ),
         ),
     };
     with_progress(state, recommendation)
@@ -219,16 +224,19 @@ fn replace_granted_node(
     others.remove(&id);
     let unready = unready_members(state, metadata);
     if unready.contains(&id) {
-        others.retain(|other| !unready.contains(other));
+        let is_spare = voters::can_spare(state, id);
+        others.retain(|other| !unready.contains(other) && (state.is_desired(*other) || !is_spare));
     }
     if let Some(other) = first_to_await(state, &others) {
         return wait_for_node(state, kind, other);
     }
     if do_others_lag(metadata, id) {
-        return await_replicas(metadata, kind);
+        return await_replicas(state, metadata, kind);
     }
     if let Some(obstacle) = &grant.obstacle {
-        let message = format!("Waiting until node {id} can stop: {obstacle}");
+        let message = format!(
+            "Waiting until node {id} can stop: {obstacle}. `chronik cluster status` names the nodes that have to recover"
+        );
         return Recommendation::wait(kind, message);
     }
     let has_other_voter = metadata
@@ -279,14 +287,12 @@ fn stop_next_node(
         .filter(|id| !inactive.contains(id) && !unready.contains(id))
         .collect();
     let awaited = first_to_await(state, &awaited);
-    // A dead surplus voter stays until a new node has joined, so that node must not wait for it.
-    let is_new = |id: &i32| {
-        !lost_volumes.contains(id)
-            && state
-                .member(*id)
-                .is_none_or(|it| !it.registered && !it.votes)
+    // A dead surplus node stays until others serve in its place, so those that don't serve must not wait for it.
+    let may_go = |id: &i32| {
+        awaited.is_none_or(|other| {
+            !state.is_desired(other) && !lost_volumes.contains(id) && voters::can_spare(state, *id)
+        })
     };
-    let may_go = |id: &i32| awaited.is_none_or(|other| !state.is_desired(other) && is_new(id));
     if let Some(id) = inactive.iter().copied().find(may_go)
         && let Some(pod) = &state.nodes[&id].pod
     {
@@ -298,7 +304,8 @@ fn stop_next_node(
             )
         });
     }
-    if let Some(id) = awaited {
+    let can_stop = |id: &i32| may_go(id) && !do_others_lag(metadata, *id);
+    if let Some(id) = awaited.filter(|_| !unready.iter().any(can_stop)) {
         return wait_for_node(state, kind, id);
     }
     // No ready node stops while others are not ready.
@@ -307,29 +314,19 @@ fn stop_next_node(
     } else {
         &unready
     };
-    let registered: Vec<i32> = next
-        .iter()
-        .copied()
-        .filter(|id| {
-            metadata
-                .members
-                .get(id)
-                .is_some_and(|member| member.registered)
-        })
-        .collect();
-    if registered.is_empty() {
-        return Recommendation::wait(kind, "Waiting until the outdated nodes join the cluster");
+    let is_registered = |id: &i32| state.member(*id).is_some_and(|member| member.registered);
+    if let Some(id) = next.first().filter(|_| !next.iter().any(is_registered)) {
+        let why = causes::of_node(state, *id);
+        return Recommendation::wait(kind, format!("Waiting until node {id} joins. {why}"));
     }
-    let candidates = registered
-        .into_iter()
-        .filter(|id| !do_others_lag(metadata, *id));
+    let candidates = next.iter().copied().filter(is_registered).filter(can_stop);
     // The Raft leader is the last one, so that the leadership moves only once.
     match candidates.max_by_key(|id| (metadata.leader != *id, *id)) {
         Some(id) => leaders::elect(state, kind).or_else(|| {
             let message = format!("Preparing node {id} to stop");
             Recommendation::step(kind, message, Step::PrepareStop(id))
         }),
-        None => await_replicas(metadata, kind),
+        None => await_replicas(state, metadata, kind),
     }
 }
 

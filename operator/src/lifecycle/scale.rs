@@ -5,8 +5,9 @@
 use super::decision::Step;
 use super::kinds::{SCALE_DOWN, SCALE_UP};
 use super::recommendation::Recommendation;
-use super::state::{ClusterState, NodeState, PoolState};
+use super::state::{ClusterState, NodeState, PodState, PoolState};
 use super::wait::kind_unless_forming;
+use super::{causes, replacements};
 use crate::crd::DeletionPolicy;
 use crate::text::count;
 
@@ -56,7 +57,8 @@ pub(super) fn cancel_drains(state: &ClusterState) -> Recommendation {
 }
 
 /// Drains surplus nodes, the highest ordinals first. Each drain begins without waiting for the
-/// previous one, so that no replica moves to a node that is drained next.
+/// previous one, so that no replica moves to a node that is drained next. For the same reason they wait
+/// until the new nodes have joined: the replicas would move to the remaining old ones first.
 pub(super) fn drain_surplus_nodes(state: &ClusterState) -> Recommendation {
     let Some(metadata) = &state.metadata else {
         return Recommendation::Nothing;
@@ -68,7 +70,9 @@ pub(super) fn drain_surplus_nodes(state: &ClusterState) -> Recommendation {
         for (_, id) in members_from(state, pool, pool.desired_replicas) {
             let member = metadata.members[&id];
             if member.registered && !member.draining {
-                next = next.or_else(|| start_drain(state, id));
+                next = next.or_else(|| {
+                    await_replacements(state, id).unwrap_or_else(|| start_drain(state, id))
+                });
                 // The lower nodes can't go before this one.
                 break;
             }
@@ -81,8 +85,13 @@ pub(super) fn drain_surplus_nodes(state: &ClusterState) -> Recommendation {
     if draining.is_empty() {
         return next;
     }
+    let advice = if metadata.offline > 0 {
+        format!(". {}", causes::of_offline_partitions(metadata))
+    } else {
+        String::new()
+    };
     let message = format!(
-        "Draining node{} {}: {} left to move",
+        "Draining node{} {}: {} left to move{advice}",
         if draining.len() == 1 { "" } else { "s" },
         draining.join(", "),
         count(replicas_left, "replica")
@@ -90,6 +99,25 @@ pub(super) fn drain_surplus_nodes(state: &ClusterState) -> Recommendation {
     next.or_else(|| {
         Recommendation::in_progress(SCALE_DOWN, message).with_replicas_to_copy(replicas_left)
     })
+}
+
+/// `None` if the drain of a node waits for no new one.
+fn await_replacements(state: &ClusterState, id: i32) -> Option<Recommendation> {
+    let awaited = replacements::awaited(state);
+    let (pool, ordinal) = awaited.first()?;
+    let message = format!(
+        "Waiting for {} to join before node {id} is drained. {}",
+        count(awaited.len(), "node"),
+        causes::of_new_node(state, pool, *ordinal)
+    );
+    let desired = desired_nodes(state);
+    let wait = Recommendation::in_progress(SCALE_UP, message);
+    Some(wait.with_progress(desired - awaited.len(), desired))
+}
+
+fn desired_nodes(state: &ClusterState) -> usize {
+    let desired: i32 = state.pools.iter().map(|pool| pool.desired_replicas).sum();
+    usize::try_from(desired).unwrap_or(0)
 }
 
 /// Drains surplus nodes that are down. They may never come back, so this waits for nothing, not even for
@@ -141,22 +169,24 @@ pub(super) fn delete_empty_pools(state: &ClusterState) -> Recommendation {
 /// Reports that a StatefulSet is becoming smaller, or that a surplus pod still exists. The node can
 /// only be removed from the cluster afterwards.
 pub(super) fn await_pod_removal(state: &ClusterState) -> Recommendation {
-    let has_surplus_pod = |pool: &PoolState| {
-        let mut own = state.nodes.values().filter(|node| node.pool == pool.name);
-        own.any(|node| node.ordinal >= pool.desired_replicas && node.pod.is_some())
+    let surplus_pods = |pool: &PoolState| -> Vec<&PodState> {
+        let own = state.nodes.values().filter(|node| node.pool == pool.name);
+        let surplus = own.filter(|node| node.ordinal >= pool.desired_replicas);
+        surplus.filter_map(|node| node.pod.as_ref()).collect()
     };
     let shrinking = state.pools.iter().find(|pool| {
         pool.current_replicas
             .is_some_and(|current| current > pool.desired_replicas)
-            || has_surplus_pod(pool)
+            || !surplus_pods(pool).is_empty()
     });
-    match shrinking {
-        Some(pool) if state.metadata.is_some() => Recommendation::in_progress(
-            SCALE_DOWN,
-            format!("Removing the last pods of pool {}", pool.name),
-        ),
-        _ => Recommendation::Nothing,
-    }
+    let Some(pool) = shrinking.filter(|_| state.metadata.is_some()) else {
+        return Recommendation::Nothing;
+    };
+    let mut terminating = surplus_pods(pool).into_iter().filter(|pod| pod.terminating);
+    let why = terminating.find_map(causes::of_pod);
+    let why = why.map(|why| format!(". {why}")).unwrap_or_default();
+    let message = format!("Removing the last pods of pool {}{why}", pool.name);
+    Recommendation::in_progress(SCALE_DOWN, message)
 }
 
 /// Removes nodes from the cluster that are drained and whose pods are gone.
@@ -177,7 +207,9 @@ pub(super) fn remove_drained_nodes(state: &ClusterState) -> Recommendation {
             if member.is_active() {
                 return Recommendation::wait(
                     SCALE_DOWN,
-                    format!("Waiting until the cluster notices that node {id} has stopped"),
+                    format!(
+                        "Waiting until the cluster notices that node {id} has stopped, which takes a few seconds"
+                    ),
                 );
             }
             return Recommendation::step(
@@ -195,8 +227,7 @@ pub(super) fn await_new_nodes(state: &ClusterState) -> Recommendation {
     let Some(metadata) = &state.metadata else {
         return Recommendation::Nothing;
     };
-    let desired: i32 = state.pools.iter().map(|pool| pool.desired_replicas).sum();
-    let desired = usize::try_from(desired).unwrap_or(0);
+    let desired = desired_nodes(state);
     let joined = metadata
         .members
         .iter()
@@ -206,7 +237,21 @@ pub(super) fn await_new_nodes(state: &ClusterState) -> Recommendation {
         return Recommendation::Nothing;
     }
     let missing = count(desired - joined, "node");
-    let message = format!("Waiting for {missing} to join");
+    let places = state
+        .pools
+        .iter()
+        .flat_map(|pool| (0..pool.desired_replicas).map(move |ordinal| (pool, ordinal)));
+    let is_missing = |(pool, ordinal): &(&PoolState, i32)| {
+        let id = pool.node_id(*ordinal);
+        !(state.is_desired(id) && state.member(id).is_some_and(|it| it.registered))
+    };
+    // A node that waits for its id comes last, because that may wait for the others.
+    let why = replacements::awaited(state)
+        .into_iter()
+        .chain(places)
+        .find(is_missing)
+        .map(|(pool, ordinal)| format!(". {}", causes::of_new_node(state, pool, ordinal)));
+    let message = format!("Waiting for {missing} to join{}", why.unwrap_or_default());
     let kind = kind_unless_forming(state, SCALE_UP);
     Recommendation::in_progress(kind, message).with_progress(joined, desired)
 }

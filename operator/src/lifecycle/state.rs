@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::balancing::{BalancingState, RunningRebalance};
 use super::decision::{Problem, Step};
+use super::evictions::StopCheck;
 use super::kinds;
 use super::machines::Machine;
 use crate::crd::DeletionPolicy;
@@ -318,6 +319,8 @@ pub struct ClusterMetadata {
     /// Why nodes are degraded, by id.
     pub degraded: BTreeMap<i32, String>,
     pub stop_grant: Option<StopGrant>,
+    /// `None` unless only one node lags, and the brokers have answered.
+    pub stop_check: Option<StopCheck>,
     /// Partitions that lack in-sync replicas.
     pub under_replicated: u32,
     /// Partitions without a leader.
@@ -385,6 +388,8 @@ pub struct ClusterMember {
     pub wants_vote: bool,
     /// Whether it is a voter of the Raft group.
     pub votes: bool,
+    /// Whether the Raft leader reports that it is silent, or far behind in the log.
+    pub lacks_metadata: bool,
 }
 
 impl ClusterMember {

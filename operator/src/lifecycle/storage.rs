@@ -285,7 +285,11 @@ pub(super) fn delete_unused_volumes(state: &ClusterState) -> Recommendation {
         if claim.terminating {
             terminating = Recommendation::in_progress(
                 SCALE_DOWN,
-                format!("Waiting until the volume of node {id} is deleted"),
+                format!(
+                    "Waiting until the volume of node {id} is deleted. If that lasts, `kubectl describe \
+                     persistentvolumeclaim {}` names the finalizers and pods that keep it",
+                    claim.name
+                ),
             );
             continue;
         }

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use super::causes;
 use super::decision::{Decision, Operation};
 use super::kinds::{RESUME, SUSPEND};
 use super::recommendation::Recommendation;
@@ -28,10 +29,13 @@ pub(super) fn suspend(state: &ClusterState) -> Decision {
         .count();
     let total: i32 = former_sizes.values().sum();
     let total = usize::try_from(total).unwrap_or(0).max(stopping);
+    let pods = state.nodes.values().filter_map(|node| node.pod.as_ref());
+    let why = pods.filter(|pod| pod.terminating).find_map(causes::of_pod);
+    let why = why.map(|why| format!(". {why}")).unwrap_or_default();
     let operation = Operation {
         kind: SUSPEND,
         step: format!(
-            "Stopping all nodes: {} left",
+            "Stopping all nodes: {} left{why}",
             count(u32::try_from(stopping).unwrap_or(u32::MAX), "pod")
         ),
         progress: Some((total - stopping, total)),

@@ -5,24 +5,17 @@ use std::collections::BTreeSet;
 use super::kinds::{FORM, RECOVER, RESUME, ROLL, SCALE_UP, VOLUME_REPLACEMENT};
 use super::recommendation::Recommendation;
 use super::state::{ClusterMetadata, ClusterState};
-use super::{lost_machines, machines};
+use super::{causes, lost_machines, machines, voters};
 use crate::text::count;
 
 /// Waits until all replicas are in sync.
-pub(super) fn await_replicas(metadata: &ClusterMetadata, kind: &'static str) -> Recommendation {
-    let advice = if metadata.offline > 0 {
-        format!(
-            ". There is no leader of {}. If the data is lost, delete the topics, or run `chronik cluster elect --unclean \
-             TOPIC:PARTITION`",
-            count(metadata.offline, "partition")
-        )
-    } else if let Some((id, cause)) = metadata.degraded.first_key_value() {
-        format!(
-            ". Node {id} is degraded: {cause}. `chronik cluster maintenance end {id}` lets it rejoin now"
-        )
-    } else {
-        String::new()
-    };
+pub(super) fn await_replicas(
+    state: &ClusterState,
+    metadata: &ClusterMetadata,
+    kind: &'static str,
+) -> Recommendation {
+    let why = causes::of_lag(state, metadata);
+    let advice = why.map(|why| format!(". {why}")).unwrap_or_default();
     let message = format!(
         "Waiting until all replicas of {} are in sync{advice}",
         count(metadata.under_replicated, "partition")
@@ -71,7 +64,24 @@ pub(super) fn wait_for_node(state: &ClusterState, kind: &'static str, id: i32) -
     }
 }
 
+/// Reports a node that a person has drained, and that is down. Nothing waits for it, but the spec asks for it.
+pub(super) fn report_drained_nodes(state: &ClusterState) -> Recommendation {
+    let mut ids = state.nodes.keys().copied();
+    match ids.find(|id| state.is_desired(*id) && state.is_down(*id)) {
+        Some(id) => Recommendation::in_progress(kind_of_wait(state), waiting_for_node(state, id)),
+        None => Recommendation::Nothing,
+    }
+}
+
 fn waiting_for_node(state: &ClusterState, id: i32) -> String {
+    let message = waiting_for_return(state, id);
+    match why_not_released(state, id) {
+        Some(why) => format!("{message}. {why}"),
+        None => message,
+    }
+}
+
+fn waiting_for_return(state: &ClusterState, id: i32) -> String {
     if let Some(message) = lost_machines::wait_message(state, id) {
         return message;
     }
@@ -89,6 +99,21 @@ fn waiting_for_node(state: &ClusterState, id: i32) -> String {
              object in Kubernetes",
             pod.name
         ),
-        _ => message,
+        _ if machines::cause(state, id).is_some() => message,
+        _ => format!("{message}. {}", causes::of_node(state, id)),
     }
+}
+
+/// The wait for a surplus node also ends when it has left. `None` if nothing is in the way of that.
+fn why_not_released(state: &ClusterState, id: i32) -> Option<String> {
+    let member = state.member(id).filter(|_| !state.is_desired(id))?;
+    let metadata = state.metadata.as_ref()?;
+    if member.replicas > 0 && metadata.offline > 0 {
+        let why = causes::of_offline_partitions(metadata);
+        return Some(format!("It can leave once its replicas have moved. {why}"));
+    }
+    let why = voters::why_not_replaced(state).filter(|_| member.votes)?;
+    Some(format!(
+        "It can leave once another node has its vote. {why}"
+    ))
 }

@@ -155,6 +155,7 @@ async fn run_phases(
         memory,
     );
     cluster_state::add_only_copies(&mut state, &responses, memory).await;
+    cluster_state::add_stop_check(&mut state, memory).await;
     let restart_problem = restart::accept_rollouts(context, &observed, now).await;
     restart::mark_outdated(&observed, &mut state);
     let cloud_problem = missing_identity::mark_outdated(&observed, &mut state, memory, now);
@@ -291,7 +292,7 @@ async fn report_problems(
     let credentials = present_credentials(observed, &identity.cluster_id);
     let responses = ask_brokers(context, observed, memory, credentials).await?;
     let (hashes, growth_obstacles) = (BTreeMap::new(), BTreeMap::new());
-    let state = cluster_state::cluster_state(
+    let mut state = cluster_state::cluster_state(
         observed,
         &identity,
         &responses,
@@ -300,7 +301,9 @@ async fn report_problems(
         memory,
     );
     // Machines are drained whatever is wrong with the spec.
+    cluster_state::add_stop_check(&mut state, memory).await;
     desired.max_unavailable = lifecycle::max_unavailable(&state);
+    desired.evictable_pod = lifecycle::evictable_pod(&state).map(|pod| pod.uid);
     problems.extend(in_sync::label_pods(context, observed, &state).await);
     let budgets = build::disruption_budgets(&desired);
     if observed

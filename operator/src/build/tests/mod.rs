@@ -59,6 +59,7 @@ fn desired(spec: Value) -> DesiredCluster {
             .collect(),
         owned_settings: config::dynamic_settings(&spec.config).into_keys().collect(),
         max_unavailable: 1,
+        evictable_pod: None,
         assigned_ids: false,
         existing: ExistingObjects::default(),
         spec,

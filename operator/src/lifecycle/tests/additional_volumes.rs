@@ -221,7 +221,7 @@ fn the_deletion_policy_applies_to_all_volumes_of_a_removed_node() {
     assert_eq!(deleted_claim(&state), "data-c-main-3");
     state.nodes.get_mut(&3).expect("node 3").claim = None;
     assert_eq!(
-        message(&decide(&state)),
+        headline(&decide(&state)),
         "Waiting until the volume of node 3 is deleted"
     );
 }

@@ -85,7 +85,7 @@ fn all_nodes_that_were_added_are_filled_at_once_when_the_last_one_serves() {
     state.metadata_mut().members.remove(&4);
     let decision = decide(&state);
     assert_eq!(
-        (decision.step.as_ref(), message(&decision)),
+        (decision.step.as_ref(), headline(&decision)),
         (None, "Waiting for 1 node to join")
     );
     assert_eq!(decision.fill["main"], not_begun(3));

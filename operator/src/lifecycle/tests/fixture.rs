@@ -39,6 +39,7 @@ pub(super) fn settled(replicas: i32) -> ClusterState {
         members: (0..replicas).map(|id| (id, member(id < 3))).collect(),
         degraded: [].into(),
         stop_grant: None,
+        stop_check: None,
         under_replicated: 0,
         offline: 0,
         leaderless: Vec::new(),
@@ -97,6 +98,7 @@ pub(super) fn member(votes: bool) -> ClusterMember {
         preferred_leaders: 1,
         wants_vote: votes,
         votes,
+        lacks_metadata: false,
     }
 }
 
@@ -219,6 +221,12 @@ pub(super) fn message(decision: &Decision) -> &str {
         .operation
         .as_ref()
         .map_or("", |operation| operation.step.as_str())
+}
+
+/// The first sentence of that message, which says what is done or waited for.
+pub(super) fn headline(decision: &Decision) -> &str {
+    let message = message(decision);
+    message.split_once(". ").map_or(message, |(first, _)| first)
 }
 
 /// The names of the pods that a step evicts.

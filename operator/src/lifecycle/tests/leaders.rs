@@ -77,7 +77,7 @@ fn the_last_node_of_a_roll_holds_up_no_other_change_while_it_lags() {
     upgraded.metadata_mut().cluster_version = version;
     upgraded.previous_operation = Some("Upgrade".to_owned());
     assert_eq!(
-        message(&decide(&upgraded)),
+        headline(&decide(&upgraded)),
         "Waiting until all replicas on node 0 are in sync"
     );
     upgraded.metadata_mut().under_replicated = 0;

@@ -3,6 +3,7 @@
 
 mod additional_volumes;
 mod balancing;
+mod evictions;
 mod fill;
 mod fixture;
 mod leaders;
@@ -11,6 +12,7 @@ mod only_copies;
 mod progress;
 mod random;
 mod refusals;
+mod replacements;
 mod roll;
 mod scale;
 mod sequences;

@@ -33,7 +33,7 @@ fn a_granted_stop_evicts_unless_something_has_changed_since() {
     unsafe_now.metadata_mut().stop_grant = Some(StopGrant { node: 2, obstacle });
     let decision = decide(&unsafe_now);
     assert_eq!(
-        (decision.step.as_ref(), message(&decision)),
+        (decision.step.as_ref(), headline(&decision)),
         (
             None,
             "Waiting until node 2 can stop: the metadata would lose its quorum"
@@ -67,7 +67,7 @@ fn a_spec_that_is_taken_back_gives_the_grant_back() {
     state.config_changes = None;
     let decision = decide(&state);
     assert_eq!(
-        (decision.step.as_ref(), message(&decision)),
+        (decision.step.as_ref(), headline(&decision)),
         (None, "Waiting until node 2 is ready"),
         "node 2 has already stopped"
     );

@@ -119,12 +119,12 @@ fn it_is_not_over_before_pods_and_volumes_are_gone() {
     };
     let decision = decide(&state);
     assert_eq!(
-        (decision.step.as_ref(), message(&decision)),
+        (decision.step.as_ref(), headline(&decision)),
         (None, "Removing the last pods of pool main")
     );
     state.metadata_mut().members.remove(&3);
     assert_eq!(
-        message(&decide(&state)),
+        headline(&decide(&state)),
         "Removing the last pods of pool main",
         "the pod still exists"
     );
@@ -133,7 +133,7 @@ fn it_is_not_over_before_pods_and_volumes_are_gone() {
     state.claim_mut(3).terminating = true;
     let decision = decide(&state);
     assert_eq!(
-        (decision.step.as_ref(), message(&decision)),
+        (decision.step.as_ref(), headline(&decision)),
         (None, "Waiting until the volume of node 3 is deleted")
     );
     state.nodes.remove(&3);

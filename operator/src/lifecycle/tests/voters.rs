@@ -78,10 +78,8 @@ fn each_voter_of_a_replaced_pool_stays_until_a_new_node_votes() {
     state.refused_steps.push((Step::Drain(2), refusal));
     for (ordinal, old) in [(0, 2), (1, 1), (2, 0)] {
         assert_eq!(change_voters(&mut state), []);
-        assert_eq!(
-            message(&decide(&state)),
-            format!("Waiting for a node that can replace voter {old}")
-        );
+        let waiting = format!("Waiting for {} node", 3 - ordinal);
+        assert!(message(&decide(&state)).starts_with(&waiting));
         let new = 100 + ordinal;
         state.nodes.insert(new, node("new", ordinal, new));
         state.metadata_mut().members.insert(new, member(false));
@@ -180,7 +178,7 @@ fn a_surplus_node_that_died_before_it_became_a_voter_is_not_waited_for() {
 }
 
 #[test]
-fn a_surplus_voter_without_pod_and_volume_is_reported_while_others_are_down() {
+fn a_surplus_voter_without_pod_and_volume_leaves_even_while_others_are_down() {
     let mut state = settled(4);
     (
         state.pools[0].desired_replicas,
@@ -197,15 +195,7 @@ fn a_surplus_voter_without_pod_and_volume_is_reported_while_others_are_down() {
         (Some(Step::Demote(3)), [].as_slice())
     );
     state.member_mut(1).fenced = true;
-    let decision = decide(&state);
-    assert_eq!(decision.step, None);
-    let [problem] = decision.problems.as_slice() else {
-        panic!("{:?}", decision.problems)
-    };
-    assert!(
-        problem.message.contains("chronik cluster remove 3"),
-        "{problem:?}"
-    );
+    assert_eq!(step(&state), Some(Step::Demote(3)), "two of three run then");
     // A node that is not a voter is removed by the operator.
     state.member_mut(1).fenced = false;
     let lost = state.member_mut(3);

@@ -31,7 +31,7 @@ fn a_dead_surplus_node_is_removed_in_the_middle_of_a_roll() {
     state.member_mut(3).draining = true;
     let decision = decide(&state);
     assert_eq!(
-        (decision.step.as_ref(), message(&decision)),
+        (decision.step.as_ref(), headline(&decision)),
         (None, "Waiting until node 3 is ready")
     );
     state.member_mut(3).replicas = 0;
@@ -97,6 +97,62 @@ fn wait_message(state: &ClusterState) -> String {
     message(&decision).to_owned()
 }
 
+fn wait_headline(state: &ClusterState) -> String {
+    let decision = decide(state);
+    assert_eq!(decision.step, None);
+    headline(&decision).to_owned()
+}
+
+#[test]
+fn the_wait_for_a_node_names_the_cause_and_where_to_go_on() {
+    type Change = fn(&mut ClusterState);
+    let cases: [(Change, &str); 6] = [
+        (
+            |it| it.nodes.get_mut(&2).expect("node 2").pod = None,
+            "It has no pod. If that lasts, `kubectl describe statefulset`",
+        ),
+        (
+            |it| it.pod_mut(2).terminating = true,
+            "Pod c-main-2 is terminating. If that lasts, `kubectl describe pod c-main-2`",
+        ),
+        (
+            |it| (it.pod_mut(2).running, it.pod_mut(2).unschedulable) = (false, true),
+            "Pod c-main-2 fits on no machine. `kubectl describe pod c-main-2`",
+        ),
+        (
+            |it| it.pod_mut(2).running = false,
+            "Pod c-main-2 is starting. If that lasts, `kubectl describe pod c-main-2`",
+        ),
+        (
+            |it| it.pod_mut(2).ready = false,
+            "pod c-main-2 is not ready. If that lasts, `kubectl describe pod c-main-2`",
+        ),
+        (
+            |it| it.member_mut(2).fenced = true,
+            "does not hear from its broker. If that lasts, check the network",
+        ),
+    ];
+    for (change, advice) in cases {
+        let mut state = settled(3);
+        change(&mut state);
+        let message = wait_message(&state);
+        assert!(message.contains(advice), "{message}");
+    }
+}
+
+#[test]
+fn the_wait_for_replicas_names_the_nodes_that_lag_and_why() {
+    let mut state = settled(3).outdated_all();
+    state.metadata_mut().under_replicated = 2;
+    (
+        state.member_mut(1).out_of_sync,
+        state.member_mut(2).out_of_sync,
+    ) = (1, 1);
+    assert!(wait_message(&state).contains("being copied to nodes 1, 2"));
+    state.member_mut(2).disk_full = true;
+    assert!(wait_message(&state).contains("The disk of node 2 is full"));
+}
+
 #[test]
 fn partitions_that_have_lost_their_only_replica_are_explained() {
     let mut state = settled(3).outdated_all();
@@ -117,7 +173,7 @@ fn a_wait_names_the_node_that_is_waited_for() {
         state.member_mut(id).fenced = true;
     }
     state.pod_mut(1).template_hash = Some(OLD.to_owned());
-    assert_eq!(wait_message(&state), "Waiting until node 2 is ready");
+    assert_eq!(wait_headline(&state), "Waiting until node 2 is ready");
 }
 
 #[test]
@@ -125,7 +181,7 @@ fn a_marked_pod_on_a_lost_machine_says_what_keeps_it() {
     let mut state = settled(3);
     let lost = state.pod_mut(1);
     (lost.running, lost.ready, lost.terminating) = (false, false, true);
-    assert_eq!(wait_message(&state), "Waiting until node 1 is ready");
+    assert_eq!(wait_headline(&state), "Waiting until node 1 is ready");
     state.mark_volume(1);
     let message = wait_message(&state);
     assert!(message.contains("delete the machine's Node"), "{message}");
@@ -143,7 +199,7 @@ fn a_dead_surplus_node_is_drained_though_a_roll_waits_for_another_one() {
     assert_eq!(step(&state), Some(Step::Drain(4)));
     assert_eq!(step(&state.clone().granted(2)), Some(Step::Drain(4)));
     state.member_mut(4).draining = true;
-    assert_eq!(wait_message(&state), "Waiting until node 1 is ready");
+    assert_eq!(wait_headline(&state), "Waiting until node 1 is ready");
 }
 
 #[test]

@@ -13,7 +13,8 @@ use crate::admin::{self, AdminResponses};
 use crate::build::{broker_container, config};
 use crate::crd::{BALANCED, Pool, Rebalance};
 use crate::lifecycle::{
-    BalancingState, ClusterState, MAX_ELECTIONS, OnlyCopies, PoolState, VolumeObstacle, VolumeState,
+    self, BalancingState, ClusterState, MAX_ELECTIONS, OnlyCopies, PoolState, VolumeObstacle,
+    VolumeState,
 };
 use crate::names;
 use crate::reconcile::common::memory::{ClusterMemory, balance_check};
@@ -174,6 +175,17 @@ pub(crate) async fn add_only_copies(
             }
         }
         metadata.only_copies.insert(*id, copies);
+    }
+}
+
+/// Asks the brokers whether the only node that lags could stop.
+pub(crate) async fn add_stop_check(state: &mut ClusterState, memory: &ClusterMemory) {
+    let lagging = lifecycle::only_lagging_node(state);
+    if let (Some(id), Some(metadata), Some(connections)) =
+        (lagging, &mut state.metadata, &memory.connections)
+    {
+        let answer = connections.can_stop(id).await;
+        metadata.stop_check = answer.map(|answer| admin::stop_check(id, &answer));
     }
 }
 

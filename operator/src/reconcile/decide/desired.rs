@@ -59,6 +59,7 @@ pub(crate) fn desired_cluster(
         initial_voters: identity::initial_voters(observed, &identity.initial_voters),
         owned_settings: BTreeSet::new(),
         max_unavailable: decision.max_unavailable,
+        evictable_pod: decision.evictable.as_ref().map(|pod| pod.uid.clone()),
         assigned_ids: context.settings.assigned_ids,
         existing: ExistingObjects::new(
             &observed.name,

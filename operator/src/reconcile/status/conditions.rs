@@ -8,7 +8,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use super::listeners::ListenerReport;
 use super::results::ReconcileResults;
 use crate::crd::{ChronikClusterStatus, DATA_SAFE, LISTENERS_READY, READY, RECONCILING, STALLED};
-use crate::lifecycle::{ClusterMetadata, ClusterState};
+use crate::lifecycle::{self, ClusterMetadata, ClusterState};
 use crate::text::{count, first_names};
 
 /// The longest message of `Ready`, in characters. `kubectl get` shows it in one line.
@@ -238,6 +238,8 @@ fn data_safe_condition(state: Option<&ClusterState>) -> NewCondition {
     let degraded = metadata.degraded.iter();
     let sentences = degraded.map(|(node, why)| format!(" Node {node} is degraded: {why}."));
     condition.message.extend(sentences);
+    let note = state.and_then(lifecycle::eviction_note);
+    condition.message.extend(note.map(|it| format!(" {it}")));
     condition
 }
 

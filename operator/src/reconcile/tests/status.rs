@@ -21,6 +21,7 @@ fn empty_state() -> ClusterState {
         members: [].into(),
         degraded: [].into(),
         stop_grant: None,
+        stop_check: None,
         under_replicated: 0,
         offline: 0,
         leaderless: Vec::new(),

@@ -90,6 +90,7 @@ impl Simulation {
                 node,
                 obstacle: None,
             }),
+            stop_check: None,
             under_replicated: 0,
             offline: 0,
             leaderless: Vec::new(),

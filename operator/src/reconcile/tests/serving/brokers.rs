@@ -165,6 +165,7 @@ impl FakeCluster {
                 offline: self.offline.len() as u32,
                 not_spread: self.not_spread,
                 reassigning: self.reassigning,
+                under_replicated: self.nodes.iter().map(|it| it.out_of_sync).sum(),
                 ..proto::PartitionCounts::default()
             }),
             stop: self.stop.map(|node| proto::StopGrant {

@@ -4,6 +4,7 @@ mod admission;
 mod balancing;
 mod brokers;
 mod cloud_identity;
+mod evictions;
 mod machines;
 mod object_storage;
 mod on_call;
