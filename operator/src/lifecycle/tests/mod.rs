@@ -3,6 +3,7 @@
 
 mod additional_volumes;
 mod balancing;
+mod convergence;
 mod evictions;
 mod fill;
 mod fixture;
