@@ -28,6 +28,14 @@ use crate::reconcile::common::memory::machines::Machines;
 const GRACE: SignedDuration = SignedDuration::from_mins(1);
 /// How many pods are looked into at once.
 const CONCURRENCY: usize = 16;
+/// How the kubelet and the drivers say that a volume is not on a machine, in lower case. Other failures say nothing
+/// about its data: a driver may still be starting on a machine that has registered again.
+const ABSENCE: [&str; 4] = [
+    "does not exist",
+    "no such",
+    "is not a directory",
+    "code = notfound",
+];
 
 /// Replaces `memory.machines`.
 pub(crate) async fn observe(
@@ -137,7 +145,7 @@ async fn read_machines(
         let mut machine = machine(&pin.value, node.as_ref());
         if is_placed
             && may_lack_volume(pod, host.as_ref(), &volume)
-            && has_failed_to_mount(client, pod, &volume).await?
+            && is_reported_absent(client, pod, &volume).await?
         {
             machine.state = MachineState::Missing;
         }
@@ -166,8 +174,8 @@ fn may_lack_volume(pod: &Pod, host: Option<&Node>, volume: &impl ResourceExt) ->
         && host.is_some_and(|host| is_newer(host, volume))
 }
 
-/// Only the kubelet's events say which volume keeps a pod from starting.
-async fn has_failed_to_mount(
+/// Only the kubelet's events say which volume keeps a pod from starting, and why.
+async fn is_reported_absent(
     client: &Client,
     pod: &Pod,
     volume: &PersistentVolume,
@@ -178,7 +186,13 @@ async fn has_failed_to_mount(
     let events = api.list(&ListParams::default().fields(&selector)).await?;
     let quoted = format!("\"{}\"", volume.name_any());
     let mut notes = events.items.iter().filter_map(|it| it.note.as_ref());
-    Ok(notes.any(|note| note.contains(&quoted)))
+    Ok(notes.any(|note| note.contains(&quoted) && says_absent(note)))
+}
+
+fn says_absent(note: &str) -> bool {
+    let note = note.to_lowercase();
+    // The socket of a driver that does not run is "no such file", too.
+    !note.contains("dial unix") && ABSENCE.iter().any(|words| note.contains(words))
 }
 
 /// What binds a local volume to its machine.

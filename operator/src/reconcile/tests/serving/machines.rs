@@ -222,14 +222,15 @@ async fn a_new_machine_of_the_same_name_counts_only_if_it_cannot_mount_the_volum
             it["status"] = json!({ "phase": "Pending", "conditions": [sandbox] });
         });
     };
-    let fail_to_mount = |volume: &str| {
+    let report_failure = |volume: &str, why: &str| {
         let pod = server.get("pods", POD).expect("the pod");
         let event = json!({
             "metadata": { "name": "mount" }, "reason": "FailedMount", "regarding": { "uid": pod["metadata"]["uid"] },
-            "note": format!("MountVolume.NewMounter initialization failed for volume \"{volume}\" : no such path"),
+            "note": format!("MountVolume.NewMounter initialization failed for volume \"{volume}\" : {why}"),
         });
         server.put("events", event);
     };
+    let fail_to_mount = |volume: &str| report_failure(volume, "path \"/mnt/a\" does not exist");
     let is_kept = async || {
         fixture.await_machine().await;
         fixture.has_volume()
@@ -243,6 +244,14 @@ async fn a_new_machine_of_the_same_name_counts_only_if_it_cannot_mount_the_volum
     });
     fail_to_mount("certificates");
     assert!(is_kept().await, "another volume is missing");
+    for why in [
+        "driver name topolvm.io not found in the list of registered CSI drivers",
+        "code = Unavailable desc = dial unix /csi.sock: connect: no such file or directory",
+        "code = DeadlineExceeded desc = context deadline exceeded",
+    ] {
+        report_failure("pv-2", why);
+        assert!(is_kept().await, "only its driver fails: {why}");
+    }
     fail_to_mount("pv-2");
     set_sandbox("True");
     assert!(is_kept().await, "the volume is mounted by now");
