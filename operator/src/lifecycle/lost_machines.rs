@@ -51,14 +51,34 @@ fn recommend(state: &ClusterState, id: i32) -> Option<Recommendation> {
         }
         Some(Guard::Because(why)) => {
             let message = format!(
-                "The operator does not replace a volume, because {why}: {loss}. Bring the machine back if you can. To give \
-                 the volume up with all that only it has, annotate pod {} with {}=true.",
-                pod.name,
-                names::REPLACE_VOLUME
+                "The operator does not replace a volume, because {why}: {loss}. Bring the machine back if you can. {}",
+                how_to_give_up(state, id, pod)
             );
             Recommendation::problem(VOLUME_REPLACEMENT, VOLUME_NEEDED, message)
         }
     })
+}
+
+/// A marked volume is replaced only with a Raft leader, and once all nodes that are down are marked.
+fn how_to_give_up(state: &ClusterState, id: i32, pod: &PodState) -> String {
+    if state.metadata.is_none() && state.nodes.len() > 1 {
+        return "A leader needs a majority of the voters, so bring back those that are down. If most of them have \
+                lost their volumes, follow \"Losing most voters\" in the manual.".to_owned();
+    }
+    let advice = format!(
+        "To give the volume up with all that only it has, annotate pod {} with {}=true.",
+        pod.name,
+        names::REPLACE_VOLUME
+    );
+    let mut others = Vec::from_iter(state.down());
+    others.retain(|other| *other != id && !state.has_lost_volume(*other));
+    if others.is_empty() {
+        return advice;
+    }
+    format!(
+        "{advice} That takes effect once each other node that is down ({}) is back or annotated too.",
+        nodes(&others)
+    )
 }
 
 fn waiting(loss: &str, event: &str) -> String {

@@ -99,9 +99,8 @@ fn each_guard_keeps_the_volume_and_is_named() {
         deleted_claim(&healing(3, &[2])).as_deref(),
         Some("data-c-main-2")
     );
-    let lasting: [(&str, Change); 5] = [
+    let lasting: [(&str, Change); 4] = [
         ("VolumeLost: ", |it| it.replaces_lost_volumes = false),
-        ("no Raft leader", |it| it.metadata = None),
         ("take over 1 partition (single:0)", |it| take_offline(it, 2)),
         ("only intact copy", |it| it.metadata_mut().damaged = 1),
         ("are away (nodes 2, 4)", |it| {
@@ -137,6 +136,27 @@ fn each_guard_keeps_the_volume_and_is_named() {
         state.pod_mut(0).template_hash = Some(OLD.to_owned());
         assert_has(message(&decide(&state)), &[cause]);
     }
+}
+
+#[test]
+fn the_annotation_is_advised_only_with_all_that_it_takes_to_work() {
+    for (nodes, does_it_work) in [(3, false), (1, true)] {
+        let mut state = healing(nodes, &[0]);
+        state.metadata = None;
+        assert_eq!(step(&state), None);
+        let shown = shown(&state);
+        assert_has(&shown, &["VolumeNeeded: ", "no Raft leader", "m0"]);
+        assert_eq!(shown.contains("annotate"), does_it_work, "{shown}");
+        state.mark_volume(0);
+        assert_eq!(deleted_claim(&state).is_some(), does_it_work);
+    }
+
+    let mut state = healing(6, &[2, 4]);
+    assert_has(&shown(&state), &["pod c-main-2", "(node 4) is back or"]);
+    state.mark_volume(2);
+    assert_eq!(deleted_claim(&state), None);
+    state.mark_volume(4);
+    assert!(deleted_claim(&state).is_some());
 }
 
 #[test]
