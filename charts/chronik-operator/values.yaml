@@ -28,8 +28,8 @@ allowRoutes: true
 
 # Whether the chart creates ClusterRoles. Without them watchNamespaces is needed, and four things are missing: brokers have no
 # rack, because the operator can't read the zones of Kubernetes nodes; it can't tell whether the machine of a local volume is gone;
-# it learns only by trying whether volumes can grow, because
-# it can't read storage classes; and somebody else has to apply the custom resource definitions, as with applyCrds: false.
+# it learns only by trying whether volumes can grow, because it can't read storage classes; and somebody else has to apply the
+# custom resource definitions, as with applyCrds: false.
 createGlobalResources: true
 
 # Whether Kubernetes' roles view, edit and admin include the operator's resources, such as ChronikCluster. Needs
