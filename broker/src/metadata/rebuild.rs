@@ -143,4 +143,14 @@ impl PartitionRegistration {
     pub(super) fn is_damaged_beside(&self, node: NodeId) -> bool {
         self.damaged.iter().any(|it| it.node != node)
     }
+
+    /// Whether a rollback would remove what may be the only intact copy of some records: an original
+    /// replica is damaged, and none of them is both intact and in sync.
+    pub(super) fn needs_added_replicas(&self) -> bool {
+        let is_damaged = |node: &NodeId| self.damaged.iter().any(|it| it.node == *node);
+        let is_whole = |node: &NodeId| self.isr.contains(node) && !is_damaged(node);
+        self.reassignment.as_ref().is_some_and(|moving| {
+            moving.original.iter().any(is_damaged) && !moving.original.iter().any(is_whole)
+        })
+    }
 }

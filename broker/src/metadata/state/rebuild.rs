@@ -68,7 +68,9 @@ impl State {
         let moves = std::mem::take(&mut rebuild.moves).into_iter();
         rebuild.moves = (moves.filter(|(id, _)| self.image.is_rebuilding(id))).collect();
         for id in roll_back {
-            if rebuild.moves.contains_key(id) && self.cancel_reassignment(*id).is_ok() {
+            let is_needed = (self.image.partition(id)).is_some_and(|it| it.needs_added_replicas());
+            if rebuild.moves.contains_key(id) && !is_needed && self.cancel_reassignment(*id).is_ok()
+            {
                 rebuild.moves.remove(id);
             }
         }

@@ -104,6 +104,7 @@ impl RebuildPlanner {
             (is_ending || is_lost().is_some())
                 && !can_complete_reassignment(image, partition, min_insync)
                 && can_roll_back(partition, min_insync)
+                && !partition.needs_added_replicas()
         };
         let futile = image.rebuild_moves().filter(is_futile);
         let futile: Vec<_> = futile.map(|(id, _)| id).collect();

@@ -359,6 +359,28 @@ fn a_copy_that_may_be_the_last_is_kept() {
 }
 
 #[test]
+fn a_new_replica_that_may_be_the_last_intact_one_is_not_rolled_back() {
+    let mut scene = Scene::new("----").with(1, &[0, 1, 2]);
+    scene.lose(0);
+    scene.copy("t0");
+    scene.cluster.fence(3);
+    scene.act();
+    scene.now += MAX_TARGET_ABSENCE;
+    let late = scene.next_command().expect("the rollback is due");
+    scene.report_damage(1, "t0", true);
+    scene.report_damage(2, "t0", true);
+    scene.cluster.done(Command::Rebuild(late));
+    scene.wait(AFTER);
+    assert_eq!(scene.replicas_on(3), 1);
+    assert_eq!(scene.blockers(), [RebuildBlocker::Damaged]);
+
+    scene.report_damage(1, "t0", false);
+    scene.report_damage(2, "t0", false);
+    scene.finish();
+    assert_eq!(scene.cluster.partition("t0").replicas, ids(&[0, 1, 2]));
+}
+
+#[test]
 fn a_node_gets_no_more_than_its_limit_of_replicas() {
     let mut scene = Scene::new("----").with(3, &[0, 1, 2]);
     let (node, max) = (NodeId::new(3), 2);
