@@ -3,7 +3,6 @@
 //! A token is small, so its request gets far less time than one for an object. It can be repeated, also on
 //! behalf of a put, which the store sends only once.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,9 +14,9 @@ use tokio::time::Instant;
 use super::gate::Destination;
 use crate::store::{ErrorKind, Failure};
 
-/// For the services of the machine itself, which have fixed addresses. It includes the connection.
-const LOCAL_TIMEOUT: Duration = Duration::from_secs(3);
-/// For those with a name. A lookup that loses a packet takes 5 s.
+/// The metadata service of AWS has its credentials ready. This includes the connection.
+const AWS_METADATA_TIMEOUT: Duration = Duration::from_secs(3);
+/// The others may have to ask the cloud first, and a name lookup that loses a packet takes 5 s.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Before the second and the third attempt.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(200), Duration::from_millis(800)];
@@ -40,6 +39,13 @@ impl ServiceKind {
             path if path.starts_with("/latest/") => Self::AwsMetadata,
             path if path.starts_with("/metadata/identity/") => Self::AzureMetadata,
             _ => Self::Other,
+        }
+    }
+
+    fn timeout(self) -> Duration {
+        match self {
+            Self::AwsMetadata => AWS_METADATA_TIMEOUT,
+            Self::AzureMetadata | Self::Other => TIMEOUT,
         }
     }
 
@@ -79,7 +85,7 @@ impl TokenService {
         if let Some((_, failure)) = last_failure.filter(|(at, _)| at.elapsed() < FAILURE_MEMORY) {
             return Err(failure);
         }
-        let (started, timeout) = (Instant::now(), timeout_for(request.uri()));
+        let (started, timeout) = (Instant::now(), ServiceKind::of(request.uri()).timeout());
         let mut pauses = RETRY_PAUSES.into_iter();
         loop {
             let failure = match self.attempt(request.clone(), timeout).await {
@@ -113,14 +119,5 @@ impl TokenService {
                 "{name} did not answer within {timeout:?}; {advice}"
             )))
         })
-    }
-}
-
-fn timeout_for(url: &Uri) -> Duration {
-    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
-    if host.parse::<IpAddr>().is_ok() {
-        LOCAL_TIMEOUT
-    } else {
-        TIMEOUT
     }
 }

@@ -10,6 +10,8 @@ use futures::future::join_all;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 
+use super::super::gate::Destination;
+use super::super::token_service::TokenService;
 use super::super::transport;
 use super::credentials::{OAUTH_TOKEN, STS_TOKEN};
 use super::*;
@@ -113,6 +115,34 @@ async fn a_connection_that_hangs_counts_as_silence() {
     let _fills_the_queue = tokio::net::TcpStream::connect(mock).await.unwrap();
     let (_files, store) = open(S3, "instance", mock);
     assert_names_the_hop_limit(&store.get("a", 1).await.unwrap_err());
+}
+
+/// Answers from memory, after five seconds.
+#[derive(Debug)]
+struct SlowService;
+
+#[async_trait]
+impl HttpService for SlowService {
+    async fn call(&self, _: HttpRequest) -> Result<HttpResponse, HttpError> {
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        Ok(HttpResponse::new(OAUTH_TOKEN.to_owned().into()))
+    }
+}
+
+/// Azure's metadata service and the agent of EKS Pod Identity ask the cloud for the token.
+#[tokio::test(start_paused = true)]
+async fn a_service_on_the_machine_gets_time_to_ask_the_cloud() {
+    for path in ["/metadata/identity/oauth2/token", "/v1/credentials"] {
+        let service = TokenService::new(Destination {
+            origin: "http://127.0.0.1".to_owned(),
+            transport: HttpClient::new(SlowService),
+        });
+        let mut request = HttpRequest::new(object_store::client::HttpRequestBody::empty());
+        *request.uri_mut() = format!("{}{path}", service.origin()).parse().unwrap();
+        if let Err(failure) = service.send(request).await {
+            panic!("{path}: {failure}");
+        }
+    }
 }
 
 fn sts_error(code: &str) -> String {
