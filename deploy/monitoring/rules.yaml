@@ -57,6 +57,15 @@ groups:
           description: >-
             They have several replicas in one rack, although another rack has none. The loss of that rack may stop their
             writes. `chronik cluster rebalance` moves the replicas, or says why it can't.
+      - alert: ChronikRebuildBlocked
+        expr: max by (namespace, chronik_cluster) (chronik_rebuild_state{state="blocked"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The replicas of an absent node of {{ $labels.namespace }}/{{ $labels.chronik_cluster }} cannot be rebuilt'
+          description: >-
+            None of the partitions that are left on the node can move, so they stay one replica short.
+            `chronik cluster status` names them, and says what to do.
       - alert: ChronikNoController
         expr: sum by (namespace, chronik_cluster) (kafka_controller_kafkacontroller_activecontrollercount) < 1
         for: 1m
