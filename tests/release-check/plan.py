@@ -63,6 +63,7 @@ PROCESS_GROUPS: Groups = {
 KUBERNETES_GROUPS: Groups = {
     "kills": ("steps::",),
     "machines": ("machines::",),
+    "outages": ("outages::",),
     "restarts": ("load::a_new_image", "load::a_dynamic", "load::an_image", "come_back"),
     "scaling": ("load::", "balancing::"),
     "access": ("access::", "security::", "console::"),

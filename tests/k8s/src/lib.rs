@@ -11,6 +11,7 @@ pub mod cluster;
 pub mod kube;
 pub mod load;
 pub mod load_pod;
+pub mod machines;
 pub mod operator;
 pub mod operator_killer;
 pub mod pod_watch;

@@ -23,6 +23,11 @@ pub struct LoadPod<'a> {
 impl<'a> LoadPod<'a> {
     /// Starts a load on a new topic with this replication factor: `load-1`, `load-2` or `load-3`.
     pub fn start(cluster: &'a Cluster, replication_factor: i32) -> Self {
+        Self::start_on(cluster, replication_factor, None)
+    }
+
+    /// Like [`Self::start`]. The machine may be cordoned.
+    pub fn start_on(cluster: &'a Cluster, replication_factor: i32, machine: Option<&str>) -> Self {
         let topic = format!("load-{replication_factor}");
         let name = format!("{}-{topic}", cluster.name);
         let pod = json!({
@@ -30,6 +35,7 @@ impl<'a> LoadPod<'a> {
             "kind": "Pod",
             "metadata": { "name": name },
             "spec": {
+                "nodeName": machine,
                 "restartPolicy": "Never",
                 "enableServiceLinks": false,
                 "automountServiceAccountToken": false,

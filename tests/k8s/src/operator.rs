@@ -37,7 +37,7 @@ pub fn image(name: &str) -> String {
 /// A released version to upgrade from. Its images are in the Kubernetes cluster.
 #[derive(Debug)]
 pub struct Release {
-    commit: &'static str,
+    pub commit: &'static str,
     checkout: PathBuf,
 }
 
@@ -151,6 +151,19 @@ impl Operator {
             .kubectl(&["scale", "deployment", DEPLOYMENT, &option]);
         wait_until("the operator to be scaled", START_TIMEOUT, || {
             self.pods().len() == replicas
+        });
+    }
+
+    /// Replaces the operator's pods, so that they are scheduled again.
+    pub fn restart(&self) {
+        let deployment = format!("deployment/{DEPLOYMENT}");
+        self.namespace.kubectl(&["rollout", "restart", &deployment]);
+        self.namespace
+            .kubectl(&["rollout", "status", &deployment, "--timeout=2m"]);
+        wait_until("the end of the former pods", START_TIMEOUT, || {
+            let pods = self.pods();
+            pods.iter()
+                .all(|pod| pod["metadata"]["deletionTimestamp"].is_null())
         });
     }
 

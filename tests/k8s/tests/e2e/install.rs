@@ -190,7 +190,17 @@ fn an_upgrade_of_the_operator_restarts_no_node_and_a_settled_cluster_causes_no_w
 #[test]
 #[ignore = "needs Kubernetes and the images of f23af196: make e2e-long"]
 fn an_upgrade_of_the_operator_from_the_previous_release_restarts_no_node_either() {
-    let Some(release) = Release::find("f23af196") else {
+    assert_upgrade_from(Release::find("f23af196"), "0.2.0");
+}
+
+#[test]
+#[ignore = "needs Kubernetes and the images of 70d79aa5: make e2e-long"]
+fn an_upgrade_of_the_operator_from_the_previous_release_70d79aa5_restarts_no_node() {
+    assert_upgrade_from(Release::find("70d79aa5"), "0.3.0");
+}
+
+fn assert_upgrade_from(release: Option<Release>, version_of_crds: &str) {
+    let Some(release) = release else {
         chronik_tests::skip("tests/k8s/released was not run (CHRONIK_E2E_RELEASED)");
         return;
     };
@@ -201,8 +211,8 @@ fn an_upgrade_of_the_operator_from_the_previous_release_restarts_no_node_either(
     spec["listeners"] = json!([{ "name": "kafka" }, secure]);
     spec["console"] = json!({ "listener": "secure", "url": "https://kafka.example.com/" });
     let cluster = Cluster::start(&operator.cluster_namespace(), "previous", &spec);
-    assert_eq!(crd_version(), "0.2.0");
-    assert_upgrade_changes_nothing(&operator, &cluster, "chronik:f23af196");
+    assert_eq!(crd_version(), version_of_crds);
+    assert_upgrade_changes_nothing(&operator, &cluster, &format!("chronik:{}", release.commit));
     assert_eq!(crd_version(), env!("CARGO_PKG_VERSION"));
 }
 

@@ -16,6 +16,7 @@ mod load;
 mod lost_voters;
 mod mirroring;
 mod mistakes;
+mod outages;
 mod security;
 mod suspend;
 mod upgrade;
