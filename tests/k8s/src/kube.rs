@@ -7,6 +7,9 @@ use serde_json::{Value, json};
 use crate::tool::{ToolOutput, run};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// A wait with a longer timeout polls less often, because each `kubectl` takes CPU time from the cluster.
+const LONG_TIMEOUT: Duration = Duration::from_mins(5);
+const LONG_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Calls `poll` until it returns a value. Panics after the timeout; `what` names in the message
 /// what did not come.
@@ -20,7 +23,11 @@ pub fn wait_for<T>(what: &str, timeout: Duration, mut poll: impl FnMut() -> Opti
             Instant::now() < deadline,
             "timed out after {timeout:?} waiting for {what}"
         );
-        std::thread::sleep(POLL_INTERVAL);
+        std::thread::sleep(if timeout > LONG_TIMEOUT {
+            LONG_POLL_INTERVAL
+        } else {
+            POLL_INTERVAL
+        });
     }
 }
 

@@ -23,11 +23,16 @@ pub struct LoadPod<'a> {
 impl<'a> LoadPod<'a> {
     /// Starts a load on a new topic with this replication factor: `load-1`, `load-2` or `load-3`.
     pub fn start(cluster: &'a Cluster, replication_factor: i32) -> Self {
-        Self::start_on(cluster, replication_factor, None)
+        Self::start_on(cluster, replication_factor, None, 300)
     }
 
-    /// Like [`Self::start`]. The machine may be cordoned.
-    pub fn start_on(cluster: &'a Cluster, replication_factor: i32, machine: Option<&str>) -> Self {
+    /// Like [`Self::start`]. The machine may be cordoned. `rate` is in records per second.
+    pub fn start_on(
+        cluster: &'a Cluster,
+        replication_factor: i32,
+        machine: Option<&str>,
+        rate: u64,
+    ) -> Self {
         let topic = format!("load-{replication_factor}");
         let name = format!("{}-{topic}", cluster.name);
         let pod = json!({
@@ -46,7 +51,7 @@ impl<'a> LoadPod<'a> {
                     "image": image("chronik-load"),
                     "args": [
                         "run", "--bootstrap", cluster.bootstrap(), "--topic", topic,
-                        "--replicas", replication_factor.to_string(),
+                        "--replicas", replication_factor.to_string(), "--rate", rate.to_string(),
                     ],
                     "securityContext": {
                         "allowPrivilegeEscalation": false,
@@ -65,7 +70,7 @@ impl<'a> LoadPod<'a> {
             let pod = cluster.namespace.get("pod", &load.name);
             pod.is_some_and(|pod| is_condition_true(&pod, "Ready"))
         });
-        load.wait_for_acks(300);
+        load.wait_for_acks(rate);
         load
     }
 

@@ -14,6 +14,8 @@ use serde_json::{Value, json};
 const NO_MACHINES: &str = "CHRONIK_LAB names no Kubernetes cluster that can get further machines";
 /// Kubernetes alone needs a minute to notice a silent machine, and another to delete its pods.
 const TIMEOUT: Duration = Duration::from_mins(6);
+/// Records per second. Six brokers and seven kubelets may share two cores.
+const RATE: u64 = 60;
 
 /// The production sample with small volumes and requests. The load has no TLS, so it gets a listener.
 fn start_sample(namespace: &Namespace, name: &str, storage_class: &str) -> Cluster {
@@ -88,12 +90,12 @@ fn the_production_sample_survives_new_machines_a_dead_one_and_each_zone_cut_off(
     let namespace = operator.cluster_namespace();
     let clusters = [("zonal", "zonal"), ("local", "standard")]
         .map(|(name, class)| start_sample(&namespace, name, class));
-    let start_load = |cluster| LoadPod::start_on(cluster, 3, Some(&machines.first));
+    let start_load = |cluster| LoadPod::start_on(cluster, 3, Some(&machines.first), RATE);
     let loads = clusters.each_ref().map(start_load);
     let recover = |what: &str, since: Instant, machines: &Machines| {
         for (cluster, load) in clusters.iter().zip(&loads) {
             wait_for_redundancy(cluster, machines);
-            load.wait_for_acks(300);
+            load.wait_for_acks(RATE);
             println!(
                 "{}: redundant {:.0?} after {what}",
                 cluster.name,
@@ -140,7 +142,7 @@ fn the_production_sample_survives_new_machines_a_dead_one_and_each_zone_cut_off(
         }
         for (cluster, load) in clusters.iter().zip(&loads) {
             wait_until_named(cluster, &cut);
-            load.wait_for_acks(3000);
+            load.wait_for_acks(10 * RATE);
         }
         let since = Instant::now();
         for name in &cut {
