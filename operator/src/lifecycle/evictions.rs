@@ -74,6 +74,9 @@ pub fn eviction_note(state: &ClusterState) -> Option<String> {
     let pod = &state.nodes[&id].pod.as_ref()?.name;
     Some(match obstacle(state, state.metadata.as_ref()?, id) {
         None => format!("Only node {id} lags, so pod {pod} can be evicted, and no other."),
+        Some(why) if !do_pods_return(state) => {
+            format!("Only node {id} lags, but pod {pod} can't be evicted: {why}.")
+        }
         Some(why) => format!(
             "Only node {id} lags, but pod {pod} can't be evicted: {why}. To move it anyway, delete the pod."
         ),

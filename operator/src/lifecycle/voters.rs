@@ -241,7 +241,8 @@ fn why_unfit(state: &ClusterState, id: i32) -> String {
         causes::of_other_node(state, id)
     } else {
         format!(
-            "Node {id} has to catch up with the metadata. If that lasts, check its disk and its network; `chronik cluster              voters` shows its progress"
+            "Node {id} has to catch up with the metadata. If that lasts, check its disk and its network; \
+             `chronik cluster voters` shows its progress"
         )
     }
 }

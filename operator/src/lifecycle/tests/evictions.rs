@@ -40,7 +40,7 @@ fn the_node_that_lags_stays_when_anything_else_is_wrong() {
     let cases: [(&str, Change); 9] = [
         ("another node lags", |it| it.member_mut(1).out_of_sync = 1),
         ("another node is fenced", |it| {
-            it.member_mut(1).fenced = true
+            it.member_mut(1).fenced = true;
         }),
         ("another pod goes", |it| it.pod_mut(1).terminating = true),
         ("another voter is behind", |it| {
@@ -52,7 +52,7 @@ fn the_node_that_lags_stays_when_anything_else_is_wrong() {
         }),
         ("a partition is offline", |it| it.metadata_mut().offline = 1),
         ("there is no answer", |it| {
-            it.metadata_mut().stop_check = None
+            it.metadata_mut().stop_check = None;
         }),
         ("there is no leader", |it| it.metadata = None),
         ("its pod would be refused", |it| {
@@ -91,4 +91,16 @@ fn the_brokers_can_object_and_the_status_says_why() {
         let note = eviction_note(&state).expect("only one node lags");
         assert!(note.contains(why), "{note}");
     }
+}
+
+#[test]
+fn the_status_offers_to_delete_the_pod_only_if_it_would_come_back() {
+    let mut state = lagging(&safe());
+    state.member_mut(1).lacks_metadata = true;
+    let note = eviction_note(&state).expect("only one node lags");
+    assert!(note.ends_with("delete the pod."), "{note}");
+    let (reason, message) = ("PodRefused", String::new());
+    state.pools[0].pod_refusal = Some(Problem { reason, message });
+    let note = eviction_note(&state).expect("only one node lags");
+    assert!(note.ends_with("its pod might not come back."), "{note}");
 }

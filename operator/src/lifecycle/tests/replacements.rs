@@ -1,7 +1,7 @@
 //! One change of the spec adds and removes nodes.
 
 use super::fixture::*;
-use crate::lifecycle::{ClusterMember, ClusterState, PoolState, Problem, Step, decide};
+use crate::lifecycle::{ClusterMember, ClusterState, PoolState, Problem, Step, causes, decide};
 
 /// A cluster whose pool of three nodes is to keep `left`. The others are replaced by a pool with ids from `first`.
 fn replacing(left: i32, first: i32) -> ClusterState {
@@ -140,6 +140,8 @@ fn a_node_that_lacks_the_metadata_neither_gets_a_vote_nor_counts_for_the_quorum(
     assert_eq!(decision.step, None);
     let why = "Node 100 has to catch up with the metadata";
     assert!(message(&decision).contains(why), "{decision:?}");
+    let command = "`chronik cluster voters`";
+    assert!(message(&decision).contains(command), "{decision:?}");
 
     state.pod_mut(2).ready = true;
     state.member_mut(2).fenced = false;
@@ -152,4 +154,20 @@ fn a_node_that_lacks_the_metadata_neither_gets_a_vote_nor_counts_for_the_quorum(
     assert!(message(&decision).contains(why), "{decision:?}");
     state.member_mut(100).lacks_metadata = false;
     assert_eq!(step(&state), Some(Step::Demote(2)));
+}
+
+#[test]
+fn nobody_is_told_to_delete_a_pod_that_would_not_come_back() {
+    let mut state = with_a_dead_voter();
+    state.pod_mut(1).template_hash = Some(OLD.to_owned());
+    state.pod_mut(1).ready = false;
+    let advises_deletion =
+        |state: &ClusterState| causes::of_node(state, 1).contains("`kubectl delete pod c-main-1`");
+    assert!(advises_deletion(&state));
+    let mut refused = state.clone();
+    let (reason, message) = ("PodRefused", String::new());
+    refused.pools[0].pod_refusal = Some(Problem { reason, message });
+    assert!(!advises_deletion(&refused));
+    state.pools[0].template_obstacle = Some("a setting is unknown".to_owned());
+    assert!(!advises_deletion(&state));
 }
