@@ -156,10 +156,10 @@ fn the_voters_of_a_replaced_pool_stay_until_the_new_nodes_have_joined() {
     };
 
     cluster.apply(&mistaken);
-    cluster.wait_for_resource("a wait for new voters", CHANGE_TIMEOUT, |resource| {
+    cluster.wait_for_resource("a wait for the new nodes", CHANGE_TIMEOUT, |resource| {
         assert_three_voters(resource);
         let step = resource["status"]["operation"]["step"].as_str();
-        step.is_some_and(|it| it.contains("can replace voter"))
+        step.is_some_and(|it| it.contains("to join before node 2 is drained"))
     });
     loads.wait_for_acks(3000);
 
