@@ -77,6 +77,7 @@ async fn a_lost_node_is_rebuilt_in_its_rack_unless_it_returns() {
         });
     });
     load.wait_for_acks_per_partition(ACKS_PER_PARTITION).await;
-    load.stop_and_verify(&cluster).await;
+    // librdkafka reports an error to a consumer that first tries the dead node.
+    load.stop_and_verify(&cluster[0]).await;
     block_in_place(|| cluster.stop_and_compare_replicas(TOPIC));
 }
