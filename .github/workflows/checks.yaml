@@ -24,6 +24,7 @@ jobs:
         with: {persist-credentials: false}
       - uses: ./.github/actions/rust
         with: {packages: libfuse3-dev pkg-config shellcheck}
+      - uses: ./.github/actions/test-languages
       - run: make lint JOBS=4
 
   test:
@@ -34,6 +35,7 @@ jobs:
         with: {persist-credentials: false}
       - uses: ./.github/actions/rust
         with: {packages: e2fsprogs fuse3 iproute2 kcat libfuse3-dev nftables pkg-config xfsprogs}
+      - uses: ./.github/actions/test-languages
       # As root, because the tests with network namespaces, cgroups and failing disks are skipped otherwise.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make "$TARGET" JOBS=4
         env:

@@ -52,9 +52,11 @@ jobs:
           cache: "false"
           packages: buildah gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user skopeo
       - run: rustup target add aarch64-unknown-linux-gnu
+      - uses: actions/setup-go@v6
+        with: {go-version: "1.27", cache: false}
       - name: Install syft
         run: |
-          go install github.com/anchore/syft/cmd/syft@v1.44.0
+          go install github.com/anchore/syft/cmd/syft@v1.58.0
           echo "$(go env GOPATH)/bin" >>"$GITHUB_PATH"
       - uses: actions/download-artifact@v4
         with: {name: plugins, path: "${{ runner.temp }}/plugins"}

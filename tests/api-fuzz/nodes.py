@@ -52,7 +52,7 @@ class Cluster:
         for node, pid in [*zip(NODES, self.pids, strict=True), ("source", self.source_pid)]:
             try:
                 peak = harness.resident_mebibytes(pid, "VmHWM")
-            except (OSError, IndexError):  # A zombie has no such field.
+            except OSError, IndexError:  # A zombie has no such field.
                 raise AssertionError(f"node {node} has exited") from None
             assert peak <= MAX_RESIDENT_MEBIBYTES, f"node {node} has used {peak} MiB"
 

@@ -39,6 +39,8 @@ INTERVAL_SECONDS = 0.01
 TOPICS = [f"topic-{number}" for number in range(int(5000 * SCALE))]
 METADATA, SASL_HANDSHAKE, API_VERSIONS, CREATE_TOPICS, DESCRIBE_CONFIGS, SASL_AUTHENTICATE = 3, 17, 18, 19, 32, 36
 TLS_PORT = PORT + 20
+# Two threads ask whether the load runs. With the default, a fork server, only the first would get its exit code.
+PROCESSES = multiprocessing.get_context("spawn")
 PASSWORD = b"a password for the benchmark"
 SETTINGS = [
     f"chronik.memory.bytes={512 << 20}",
@@ -54,7 +56,7 @@ class Client:
         self.reader, self.writer = reader, writer
 
     @classmethod
-    async def connect(cls, port: int = PORT, tls: ssl.SSLContext | None = None) -> "Client":
+    async def connect(cls, port: int = PORT, tls: ssl.SSLContext | None = None) -> Client:
         return cls(*await asyncio.open_connection("127.0.0.1", port, ssl=tls))
 
     async def call(self, frame: bytes) -> bytes:
@@ -228,8 +230,8 @@ def prepare() -> dict[int, int]:
 def run_case(case: str, partitions: dict[int, int]) -> tuple[list[str], bool]:
     """Returns the row of the table, and whether the goals are met."""
     print(f"{time.strftime('%T')} {case}", file=sys.stderr, flush=True)
-    shrinks, begun = isr_shrinks(), multiprocessing.Event()
-    load = multiprocessing.Process(target=run_load, args=(case, begun), daemon=True)
+    shrinks, begun = isr_shrinks(), PROCESSES.Event()
+    load = PROCESSES.Process(target=run_load, args=(case, begun), daemon=True)
     load.start()
     wait_until("the load", lambda: begun.is_set() or not load.is_alive(), 0.001)
     with concurrent.futures.ThreadPoolExecutor() as threads:

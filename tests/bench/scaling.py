@@ -61,7 +61,7 @@ def thread_times(pid: int) -> dict[str, tuple[str, int]]:
     for task in Path(f"/proc/{pid}/task").iterdir():
         try:
             name, time = (task / "comm").read_text(), int((task / "schedstat").read_text().split()[0])
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             continue  # An idle thread of a pool has just ended.
         stage = next(stage for stage, pattern in THREADS.items() if re.match(pattern, name))
         times[task.name] = (stage, time)

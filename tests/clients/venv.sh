@@ -1,11 +1,10 @@
 # shellcheck shell=bash
 # The Python environment with the client libraries and pytest. To be sourced.
+# shellcheck source=tests/python.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../python.sh"
 requirements=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)/requirements.txt
-venv=${XDG_CACHE_HOME:-$HOME/.cache}/chronik/venv-clients-$(cksum <"$requirements" | cut -d' ' -f1)
+venv=$(venv_path clients "$(<"$requirements")")
 
-install_python_clients() {
-  [[ -e $venv/ready ]] ||
-    { python3 -m venv "$venv" && "$venv/bin/pip" install -q -r "$requirements" && touch "$venv/ready"; }
-}
+install_python_clients() { install_venv "$venv" -r "$requirements"; }
 
 pytest() { "$venv/bin/python" -B -m pytest "$@"; }

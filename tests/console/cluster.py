@@ -12,7 +12,7 @@ import urllib.parse
 import urllib.request
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 # Only a failing test waits this long.
 DEADLINE_SECONDS = 60
@@ -21,10 +21,8 @@ PORTS = ["kafka", "open", "wal_receiver", "grpc", "http", "console", "schema_reg
 PORT_OFFSETS = itertools.count()
 PASSWORD = "a password for tests"
 
-T = TypeVar("T")
 
-
-def wait_until(what: str, condition: Callable[[], T]) -> T:
+def wait_until[T](what: str, condition: Callable[[], T]) -> T:
     """Returns the first true result of `condition`."""
     deadline = time.monotonic() + DEADLINE_SECONDS
     while not (result := condition()):
@@ -52,7 +50,7 @@ class Cluster:
         self.settings: dict[str, object] = {}
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
 
-    def __enter__(self) -> "Cluster":
+    def __enter__(self) -> Cluster:
         try:
             for node in NODES:
                 self.start(node)

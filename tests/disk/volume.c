@@ -18,7 +18,7 @@
 #include <unistd.h>
 
 // A process that waits for the device can't be killed. So a hang ends by itself if its test was killed.
-#define MAX_HANG_SECONDS 600
+constexpr time_t MAX_HANG_SECONDS = 600;
 
 static int image;
 static char hang[4096], slow[4096], off[4096], bad[4096];
@@ -26,7 +26,7 @@ static double latency, bytes_per_second, iops;
 static double bandwidth_free_at, iops_free_at;
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 
-static double now(void) {
+static double now() {
   struct timespec t;
   clock_gettime(CLOCK_MONOTONIC, &t);
   return t.tv_sec + t.tv_nsec / 1e9;
@@ -37,7 +37,7 @@ static double later(double a, double b) { return a > b ? a : b; }
 // Requests run in parallel. Each waits for both budgets, which allow bursts of 20 ms, and then for the latency.
 // As on EBS, each 256 KiB that a request begins counts as one operation.
 // Returns whether the device still has power then.
-static int delay(size_t bytes) {
+static bool delay(size_t bytes) {
   pthread_mutex_lock(&lock);
   double start = now();
   bandwidth_free_at = later(bandwidth_free_at, start - 0.02) + bytes / bytes_per_second;
@@ -47,28 +47,28 @@ static int delay(size_t bytes) {
   usleep((end - start) * 1e6);
   struct stat fault;
   if (stat(slow, &fault) == 0) usleep(fault.st_size * 1000);
-  while (stat(hang, &fault) == 0 && time(NULL) - fault.st_mtime < MAX_HANG_SECONDS) usleep(10000);
+  while (stat(hang, &fault) == 0 && time(nullptr) - fault.st_mtime < MAX_HANG_SECONDS) usleep(10000);
   return access(off, F_OK) != 0;
 }
 
-static int includes_bad_byte(size_t bytes, off_t at) {
+static bool includes_bad_byte(size_t bytes, off_t at) {
   struct stat fault;
   return stat(bad, &fault) == 0 && at <= fault.st_size && fault.st_size < at + (off_t)bytes;
 }
 
-static int get_attributes(const char *path, struct stat *s, struct fuse_file_info *file) {
+static int get_attributes(const char *path, struct stat *s, struct fuse_file_info *) {
   if (strcmp(path, "/disk") == 0) return fstat(image, s) ? -errno : 0;
   *s = (struct stat){.st_mode = S_IFDIR | 0700, .st_nlink = 2};
   return strcmp(path, "/") == 0 ? 0 : -ENOENT;
 }
 
-static int read_disk(const char *path, char *data, size_t bytes, off_t at, struct fuse_file_info *file) {
+static int read_disk(const char *, char *data, size_t bytes, off_t at, struct fuse_file_info *) {
   if (!delay(bytes) || includes_bad_byte(bytes, at)) return -EIO;
   ssize_t n = pread(image, data, bytes, at);
   return n < 0 ? -errno : n;
 }
 
-static int write_disk(const char *path, const char *data, size_t bytes, off_t at, struct fuse_file_info *file) {
+static int write_disk(const char *, const char *data, size_t bytes, off_t at, struct fuse_file_info *) {
   if (!delay(bytes)) return -EIO;
   if (includes_bad_byte(bytes, at)) unlink(bad);
   ssize_t n = pwrite(image, data, bytes, at);
@@ -76,7 +76,7 @@ static int write_disk(const char *path, const char *data, size_t bytes, off_t at
 }
 
 // A discard releases the memory of its blocks.
-static int discard(const char *path, int mode, off_t at, off_t bytes, struct fuse_file_info *file) {
+static int discard(const char *, int mode, off_t at, off_t bytes, struct fuse_file_info *) {
   if (mode != (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE)) return -EOPNOTSUPP;
   if (!delay(0)) return -EIO;
   if (includes_bad_byte(bytes, at)) unlink(bad);
@@ -84,17 +84,17 @@ static int discard(const char *path, int mode, off_t at, off_t bytes, struct fus
 }
 
 // Such volumes have no volatile cache, so a flush has nothing to do.
-static int flush_disk(const char *path, int data_only, struct fuse_file_info *file) { return 0; }
+static int flush_disk(const char *, int, struct fuse_file_info *) { return 0; }
 
-static int open_disk(const char *path, struct fuse_file_info *file) {
+static int open_disk(const char *, struct fuse_file_info *file) {
   file->direct_io = 1;
   return 0;
 }
 
-static void *start(struct fuse_conn_info *connection, struct fuse_config *config) {
+static void *start(struct fuse_conn_info *connection, struct fuse_config *) {
   connection->max_background = 64;
   connection->congestion_threshold = 64;
-  return NULL;
+  return nullptr;
 }
 
 int main(int argc, char **argv) {
@@ -108,5 +108,5 @@ int main(int argc, char **argv) {
                                                     .write = write_disk, .fsync = flush_disk, .fallocate = discard,
                                                     .init = start};
   char *arguments[] = {argv[0], argv[2], "-o", "max_threads=64,max_idle_threads=64"};
-  return fuse_main(4, arguments, &operations, NULL);
+  return fuse_main(4, arguments, &operations, nullptr);
 }

@@ -7,7 +7,7 @@
   <packaging>pom</packaging>
   <properties>
     <kafka.version>4.4.0</kafka.version>
-    <connect.version>4.3.1</connect.version>
+    <!-- Flink's Kafka connector has no release for a later Flink. -->
     <flink.version>2.2.1</flink.version>
   </properties>
   <profiles>
@@ -17,12 +17,17 @@
         <dependency>
           <groupId>org.apache.kafka</groupId>
           <artifactId>connect-runtime</artifactId>
-          <version>${connect.version}</version>
+          <version>${kafka.version}</version>
+        </dependency>
+        <dependency>
+          <groupId>org.slf4j</groupId>
+          <artifactId>slf4j-api</artifactId>
+          <version>2.0.20</version>
         </dependency>
         <dependency>
           <groupId>org.slf4j</groupId>
           <artifactId>slf4j-simple</artifactId>
-          <version>1.7.36</version>
+          <version>2.0.20</version>
         </dependency>
       </dependencies>
     </profile>
@@ -32,7 +37,7 @@
         <dependency>
           <groupId>io.debezium</groupId>
           <artifactId>debezium-connector-postgres</artifactId>
-          <version>3.7.1.Final</version>
+          <version>3.8.0.Final</version>
         </dependency>
       </dependencies>
     </profile>
@@ -42,7 +47,7 @@
         <dependency>
           <groupId>org.apache.kafka</groupId>
           <artifactId>connect-file</artifactId>
-          <version>${connect.version}</version>
+          <version>${kafka.version}</version>
         </dependency>
       </dependencies>
     </profile>
@@ -52,8 +57,7 @@
         <dependency>
           <groupId>io.strimzi</groupId>
           <artifactId>api</artifactId>
-          <!-- Release 1.2 needs Java 21. -->
-          <version>0.51.0</version>
+          <version>1.2.0</version>
         </dependency>
       </dependencies>
     </profile>
@@ -63,7 +67,7 @@
         <dependency>
           <groupId>org.springframework.boot</groupId>
           <artifactId>spring-boot-starter-kafka</artifactId>
-          <version>4.2.0</version>
+          <version>4.2.1</version>
         </dependency>
       </dependencies>
     </profile>
@@ -87,8 +91,13 @@
         </dependency>
         <dependency>
           <groupId>org.slf4j</groupId>
+          <artifactId>slf4j-api</artifactId>
+          <version>2.0.20</version>
+        </dependency>
+        <dependency>
+          <groupId>org.slf4j</groupId>
           <artifactId>slf4j-simple</artifactId>
-          <version>1.7.36</version>
+          <version>2.0.20</version>
         </dependency>
       </dependencies>
     </profile>
@@ -107,8 +116,13 @@
         </dependency>
         <dependency>
           <groupId>org.slf4j</groupId>
+          <artifactId>slf4j-api</artifactId>
+          <version>2.0.20</version>
+        </dependency>
+        <dependency>
+          <groupId>org.slf4j</groupId>
           <artifactId>slf4j-simple</artifactId>
-          <version>1.7.36</version>
+          <version>2.0.20</version>
         </dependency>
       </dependencies>
     </profile>

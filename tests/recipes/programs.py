@@ -33,7 +33,7 @@ def java(profile):
 def compiled(profile, folder, *sources):
     """Compiles into `folder`, and returns the command that runs the first source."""
     path = f"{libraries(profile)}/*"
-    subprocess.run(["javac", f"-J{QUICK_JVM}", "-proc:none", "-cp", path, "-d", folder, *sources], check=True)
+    subprocess.run(["javac", f"-J{QUICK_JVM}", "--release=25", "-cp", path, "-d", folder, *sources], check=True)
     return ["java", *JVM_FLAGS, "-cp", f"{folder}:{path}", sources[0].stem]
 
 

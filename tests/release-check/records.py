@@ -31,13 +31,13 @@ class Record:
     """Unix time, but after that of each earlier run, because the clock may have been set back."""
 
     @staticmethod
-    def parse(text: bytes, file: Path) -> "Record":
+    def parse(text: bytes, file: Path) -> Record:
         try:
             values = json.loads(text)
             values["result"] = Result(values["result"])
             if all(type(values[it.name]) is it.type for it in fields(Record)):
                 return Record(**values)
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             pass  # Reported below, like a value of the wrong type.
         return Record(Result.NOT_RUN, f"{file} is damaged")
 

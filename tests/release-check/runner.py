@@ -59,7 +59,7 @@ class Runner:
     records: Records
     steps: list[Step]
     is_stopping: bool = False
-    child: "subprocess.Popen[bytes] | None" = None
+    child: subprocess.Popen[bytes] | None = None
 
     def standing(self, step: Step, snapshot: Snapshot) -> Record:
         """What the step's records mean for the sources as they are now. The latest run on these sources counts."""

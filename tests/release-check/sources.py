@@ -40,7 +40,7 @@ class Snapshot:
     """They reveal an edit that was undone."""
 
     @staticmethod
-    def take(root: Path) -> "Snapshot":
+    def take(root: Path) -> Snapshot:
         commit = git(root, "rev-parse", "HEAD").strip()
         entries = (entry.split("\t", 1) for entry in git(root, "ls-tree", "-rz", commit).split("\0")[:-1])
         blobs = {path: blob for blob, path in entries}
@@ -48,7 +48,7 @@ class Snapshot:
         uncommitted = [entry[3:] for entry in status.split("\0")[:-1]]
         return Snapshot(commit, blobs, uncommitted, {path: change_time(root / path) for path in blobs})
 
-    def changes_since(self, earlier: "Snapshot") -> list[str]:
+    def changes_since(self, earlier: Snapshot) -> list[str]:
         def state(snapshot: Snapshot, path: str) -> tuple[str | None, int | None]:
             return snapshot.blobs.get(path), snapshot.change_times.get(path)
 
@@ -59,5 +59,5 @@ class Snapshot:
 def change_time(file: Path) -> int:
     try:
         return file.lstat().st_ctime_ns
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return 0

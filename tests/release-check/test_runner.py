@@ -37,7 +37,7 @@ def fake(name: str, command: str = "true") -> Step:
 def is_alive(process: int) -> bool:
     try:
         return Path(f"/proc/{process}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False
 
 
@@ -62,7 +62,7 @@ class RunnerTest(unittest.TestCase):
         git(self.root, "add", path)
         git(self.root, "commit", "--quiet", "--message", "Change")
 
-    def start(self, steps: list[Step], *arguments: str) -> "subprocess.Popen[str]":
+    def start(self, steps: list[Step], *arguments: str) -> subprocess.Popen[str]:
         (self.directory / "ran").write_text("")
         process = subprocess.Popen(
             [sys.executable, "-B", "-c", PROGRAM.format(arguments=list(arguments), steps=steps)],

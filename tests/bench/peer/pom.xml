@@ -8,9 +8,8 @@
   <properties>
     <broker.version>4.4.0</broker.version>
     <scala.version>2.13</scala.version>
-    <!-- Release 4.4.0 has no artifact kafka-tools. -->
-    <tools.version>4.3.1</tools.version>
-    <log4j.version>2.25.2</log4j.version>
+    <tools.version>4.4.0</tools.version>
+    <log4j.version>2.26.1</log4j.version>
   </properties>
   <dependencies>
     <dependency>

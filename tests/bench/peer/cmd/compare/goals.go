@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // goal is a limit for a metric of the tested binary, or for its ratio to another side or to another case.
@@ -23,7 +24,8 @@ var (
 )
 
 func goalsTable(rows []*row) string {
-	text := tableHead("case", "goal", "measured", "met")
+	var text strings.Builder
+	text.WriteString(tableHead("case", "goal", "measured", "met"))
 	for _, c := range matrix {
 		if c.once || c.repeatsForKafka && c.goals == nil || !c.isSelected() {
 			continue
@@ -34,10 +36,10 @@ func goalsTable(rows []*row) string {
 		}
 		for _, g := range goals {
 			measured, met := g.judge(c.title(), rows)
-			text += tableLine(c.title(), g.String(), measured, met)
+			text.WriteString(tableLine(c.title(), g.String(), measured, met))
 		}
 	}
-	return text
+	return text.String()
 }
 
 func (g goal) String() string {
