@@ -20,5 +20,5 @@ jobs:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}
       - uses: ./.github/actions/rust
-      - run: cargo install --locked cargo-deny@0.22.2
+      - run: cargo install --locked cargo-deny@0.22.3
       - run: make advisories

@@ -10,7 +10,7 @@ use chronik_core::metadata::balance::{
     ClusterLoad, DiskSpace, Goals, NodeSpec, PartitionLoad, plan,
 };
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 const RACKS: i32 = 3;
 const ROUNDS: u64 = 5;

@@ -63,36 +63,52 @@ macro_rules! number {
 
 number!(
     /// The id of a broker in its cluster. It is always configured, never generated.
-    NodeId, i32, "node id"
+    NodeId,
+    i32,
+    "node id"
 );
 number!(
     /// Identifies one registration of a node. It grows each time the node registers.
-    BrokerEpoch, i64, "broker epoch"
+    BrokerEpoch,
+    i64,
+    "broker epoch"
 );
 number!(
     /// Identifies one term of a partition's leader (KIP-101). It grows with each election.
-    LeaderEpoch, i32, "leader epoch"
+    LeaderEpoch,
+    i32,
+    "leader epoch"
 );
 number!(
     /// The version of a partition's registration. It grows with each change of the leader, the ISR
     /// or the replicas.
-    PartitionEpoch, i32, "partition epoch"
+    PartitionEpoch,
+    i32,
+    "partition epoch"
 );
 number!(
     /// The number of a partition within its topic.
-    PartitionIndex, i32, "partition index"
+    PartitionIndex,
+    i32,
+    "partition index"
 );
 number!(
     /// The position of a record in its partition.
-    Offset, i64, "offset"
+    Offset,
+    i64,
+    "offset"
 );
 number!(
     /// The id of an idempotent or transactional producer (KIP-98).
-    ProducerId, i64, "producer id"
+    ProducerId,
+    i64,
+    "producer id"
 );
 number!(
     /// Identifies one instance of the producer that uses a producer id (KIP-98).
-    ProducerEpoch, i16, "producer epoch"
+    ProducerEpoch,
+    i16,
+    "producer epoch"
 );
 
 impl Offset {

@@ -61,9 +61,7 @@ impl AccessArgs {
 
     /// The `--admin` flag that a suggested command needs to reach the same cluster.
     pub(super) fn admin_flag(&self) -> String {
-        self.admin()
-            .map(|admin| admin.admin_flag())
-            .unwrap_or_default()
+        self.admin().map_or_default(|admin| admin.admin_flag())
     }
 
     pub(super) fn admin(&self) -> Option<AdminArgs> {

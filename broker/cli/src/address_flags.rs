@@ -28,7 +28,7 @@ pub(super) fn bootstrap_flag(address: &str) -> String {
 }
 
 pub(super) fn command_config_flag(path: Option<&Path>) -> String {
-    let path = path.map(Path::to_string_lossy).unwrap_or_default();
+    let path = path.map_or_default(Path::to_string_lossy);
     flag("--command-config", &path, "", "CHRONIK_COMMAND_CONFIG")
 }
 

@@ -133,7 +133,7 @@ fn replica_table(dirs: &[LogDir]) -> String {
                 replica.topic.clone(),
                 replica.partition.to_string(),
                 format_size(replica.bytes),
-                replica.move_lag.map(note).unwrap_or_default(),
+                replica.move_lag.map_or_default(note),
             ]
         })
     });

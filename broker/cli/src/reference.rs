@@ -27,10 +27,7 @@ fn describe(command: &Command, path: &str, inherited: &[&str], page: &mut String
     if command.get_name() == "help" || command.is_hide_set() {
         return;
     }
-    let about = command
-        .get_about()
-        .map(ToString::to_string)
-        .unwrap_or_default();
+    let about = command.get_about().map_or_default(ToString::to_string);
     let long = command
         .get_long_about()
         .map(ToString::to_string)
@@ -97,10 +94,7 @@ fn name(argument: &Arg) -> String {
 }
 
 fn meaning(argument: &Arg) -> String {
-    let help = argument
-        .get_help()
-        .map(ToString::to_string)
-        .unwrap_or_default();
+    let help = argument.get_help().map_or_default(ToString::to_string);
     let choices: Vec<String> = argument
         .get_possible_values()
         .iter()

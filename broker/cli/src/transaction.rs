@@ -124,8 +124,7 @@ impl Description {
     fn text(&self) -> String {
         let age = self
             .open_ms
-            .map(|ms| format!(", open for {ms} ms"))
-            .unwrap_or_default();
+            .map_or_default(|ms| format!(", open for {ms} ms"));
         let summary = format!(
             "transaction {}: {}{age}\nproducer {}, epoch {}, timeout {} ms\n",
             escape(&self.transactional_id),

@@ -141,7 +141,7 @@ mod tests {
     /// Returns the refusal, or nothing.
     fn change(layers: &ConfigLayers, topic: &str, from: Settings<'_>, to: Settings<'_>) -> String {
         let checked = check_topic(layers, topic, &owned(from), &owned(to));
-        checked.err().map(|it| it.to_string()).unwrap_or_default()
+        checked.err().map_or_default(|it| it.to_string())
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use chronik_base::record::{BatchBuilder, Compression};
-use maud::Markup;
+use maud::Html;
 
 use crate::components::text;
 use crate::pages::record::{Payload, preview};
@@ -48,7 +48,7 @@ pub fn page_input(data: &[u8]) {
     markups.into_iter().for_each(check_elements);
 }
 
-fn check_elements(markup: Markup) {
+fn check_elements(markup: Html) {
     for tag in markup.into_string().split('<').skip(1) {
         assert!(
             tag.starts_with("span class=") || tag.starts_with("/span>"),

@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use chronik_base::io::clock::unix_ms;
 use chronik_base::security::acl::AclOperation;
 use chronik_base::security::authorizer::Resource;
-use maud::Markup;
+use maud::Html;
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -129,20 +129,20 @@ pub(crate) async fn promptly<T, E: Into<Failure>>(
 /// The content of a page, without its frame.
 pub(crate) struct Page {
     pub title: String,
-    pub body: Markup,
+    pub body: Html,
     /// Whether the script loads it again every two seconds.
     pub refreshes: bool,
 }
 
 impl Page {
-    pub(crate) fn live(title: impl Into<String>, body: Markup) -> Self {
+    pub(crate) fn live(title: impl Into<String>, body: Html) -> Self {
         Self {
             refreshes: true,
             ..Self::fixed(title, body)
         }
     }
 
-    pub(crate) fn fixed(title: impl Into<String>, body: Markup) -> Self {
+    pub(crate) fn fixed(title: impl Into<String>, body: Html) -> Self {
         Self {
             title: title.into(),
             body,

@@ -102,7 +102,7 @@ impl Viewer {
 
     /// The damaged replicas; none for those who may not describe the cluster.
     pub async fn damage(&self) -> Vec<Damage> {
-        self.cluster().await.map(|it| it.damage).unwrap_or_default()
+        self.cluster().await.map_or_default(|it| it.damage)
     }
 
     /// The state of the cluster's backups. `None` without an object store.

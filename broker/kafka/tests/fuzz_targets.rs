@@ -5,7 +5,7 @@ use std::path::Path;
 
 use chronik_base::testing::short_or_long;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 #[allow(unreachable_pub, reason = "the file is also a crate of its own")]
 #[path = "../../fuzz/src/lib.rs"]

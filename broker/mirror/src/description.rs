@@ -255,11 +255,11 @@ impl NodeReports {
                 source_end: leader.and_then(|it| it.source_end),
                 lag_records: leader.and_then(|it| it.lag_records),
                 lag_ms: leader.and_then(|it| it.lag_ms),
-                failure: failure.map(line).unwrap_or_default(),
+                failure: failure.map_or_default(line),
                 diverged_at: diverged_at.map(Offset::get),
                 has_tiered_divergence: diverged_at
                     .is_some_and(|it| image.has_tiered_records_around(&id, it)),
-                error: leader.map(|it| it.error.clone()).unwrap_or_default(),
+                error: leader.map_or_default(|it| it.error.clone()),
                 missed_offsets: state
                     .missed_offsets
                     .get(&id.partition)

@@ -52,7 +52,7 @@ impl Chunk {
 #[derive(Debug, Default)]
 pub struct ResponseBody {
     /// Finished pieces, in order. `tail` follows them.
-    chunks: SmallVec<[Chunk; 4]>,
+    chunks: SmallVec<Chunk, 4>,
     /// The bytes in `chunks`.
     chunk_bytes: usize,
     /// Encoded fields after the last chunk.
@@ -120,7 +120,7 @@ impl ResponseBody {
 
     /// The chunks, the encoded fields after the last chunk, and the reservation for the record
     /// data.
-    pub fn into_parts(self) -> (SmallVec<[Chunk; 4]>, BytesMut, Option<ResponseReservation>) {
+    pub fn into_parts(self) -> (SmallVec<Chunk, 4>, BytesMut, Option<ResponseReservation>) {
         (self.chunks, self.tail, self.reservation)
     }
 

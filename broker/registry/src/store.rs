@@ -8,7 +8,7 @@ use std::time::Duration;
 use chronik_base::io::blocking;
 use chronik_coordinator::runtime::RawRecord;
 use futures::future::BoxFuture;
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use parking_lot::{Mutex, RecursiveRwLock, RecursiveRwLockReadGuard};
 use tokio::sync::{Mutex as AsyncMutex, MutexGuard};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -67,7 +67,7 @@ struct Replayed {
 
 pub(crate) struct Store {
     log: Arc<dyn Log>,
-    replayed: Arc<RwLock<Replayed>>,
+    replayed: Arc<RecursiveRwLock<Replayed>>,
     /// When the state was last up to date. Locked while records are read.
     reader: Arc<AsyncMutex<Instant>>,
     writer: AsyncMutex<()>,
@@ -79,7 +79,7 @@ pub(crate) struct Store {
 }
 
 /// A view of the state. It must not be held across an `await`.
-pub(crate) struct View<'a>(RwLockReadGuard<'a, Replayed>);
+pub(crate) struct View<'a>(RecursiveRwLockReadGuard<'a, Replayed>);
 
 impl std::ops::Deref for View<'_> {
     type Target = State;
@@ -102,7 +102,7 @@ impl Store {
     }
 
     pub(crate) fn state(&self) -> View<'_> {
-        View(self.replayed.read_recursive())
+        View(self.replayed.read())
     }
 
     /// Reads all committed records. The work continues if the caller stops waiting.
@@ -117,7 +117,7 @@ impl Store {
             blocking(move || {
                 if begins_again {
                     // Running requests must not see an incomplete state.
-                    let fresh = RwLock::default();
+                    let fresh = RecursiveRwLock::default();
                     replay(&*log, &fresh, end)?;
                     let _old = std::mem::replace(&mut *replayed.write(), fresh.into_inner());
                 } else {
@@ -158,7 +158,7 @@ impl Store {
     }
 }
 
-fn replay(log: &dyn Log, replayed: &RwLock<Replayed>, end: i64) -> Result<()> {
+fn replay(log: &dyn Log, replayed: &RecursiveRwLock<Replayed>, end: i64) -> Result<()> {
     loop {
         let from = replayed.read().next_offset;
         if from >= end {

@@ -81,11 +81,11 @@ pub(crate) fn facts(context: &CoordinatorContext, image: &Image) -> TopicFacts {
     } else {
         None
     };
-    let topic_id = topic.map(|it| it.id.to_string()).unwrap_or_default();
+    let topic_id = topic.map_or_default(|it| it.id.to_string());
     let epoch = last_loss.map_or(-1, LeaderEpoch::get);
     // The survivor of a lost quorum may lack the newest records and their reservations alike.
     let recovery = image.quorum_recoveries().last();
-    let lineage = recovery.map(|it| format!("/{}", it.id)).unwrap_or_default();
+    let lineage = recovery.map_or_default(|it| format!("/{}", it.id));
     TopicFacts {
         history: format!("{}/{topic_id}/{epoch}{lineage}", image.cluster_id()),
         // Mirrored records have the ids of their source, also if its schemas are not copied.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use chronik_base::io::disk::Disk;
 use chronik_base::io::disk::sim::{Damage, DiskCopy, SimDisk};
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::sleep;
 
 use super::cluster::Cluster;

@@ -17,7 +17,7 @@ use chronik_base::record::batch::BatchHeader;
 use chronik_core::log::checkpoint;
 use chronik_core::metadata::{Command, MetadataPlane as _};
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::{Instant, sleep};
 
 use super::CONVERGENCE_TIMEOUT;

@@ -8,7 +8,7 @@ use chronik_base::io::clock::Clock;
 use chronik_base::io::disk::create_dir_durably;
 use chronik_base::io::disk::sim::{SimDisk, Speed};
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::machine::Machine;
 use super::nemesis::Nemesis;

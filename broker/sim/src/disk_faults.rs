@@ -14,7 +14,7 @@ use chronik_core::metadata::Membership as _;
 use futures::future::join_all;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::{Instant, sleep};
 
 use super::cluster::Cluster;

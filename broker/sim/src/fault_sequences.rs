@@ -9,7 +9,7 @@ use chronik_base::ids::{NodeId, TopicPartition};
 use chronik_core::metadata::{
     Command, ElectionKind, MetadataPlane as _, Move, PartitionRegistration, VotingRole,
 };
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::SmallRng;
 use tokio::time::{Instant, sleep};
 

@@ -16,7 +16,7 @@ use chronik_core::wal::{self, Durability, WalOptions};
 use chronik_kafka::Broker;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

@@ -7,7 +7,7 @@
 
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::coordinators::plan::CoordinatorPlan;
 use super::damage::DamagePlan;
@@ -110,6 +110,10 @@ pub(super) struct TopicPlan {
 }
 
 #[derive(Debug, Clone)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "the features are independent"
+)]
 pub(super) struct Scenario {
     pub(super) nodes: i32,
     pub(super) voters: i32,

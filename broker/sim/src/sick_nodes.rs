@@ -8,7 +8,7 @@ use chronik_base::ids::{NodeId, TopicPartition};
 use chronik_base::io::disk::sim::Speed;
 use chronik_core::metadata::{Command, Degradation, Outcome};
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::cluster::Cluster;

@@ -184,7 +184,7 @@ impl Peers for PeersService {
         let envelope = first.and_then(|frame| frame.envelope);
         let from = self.check_member(envelope.as_ref(), certificate.as_ref())?;
         let node = self.node()?;
-        let lineage = envelope.map(|it| it.lineage).unwrap_or_default();
+        let lineage = envelope.map_or_default(|it| it.lineage);
         let mut assembler = MessageAssembler::default();
         loop {
             let frame = tokio::select! {

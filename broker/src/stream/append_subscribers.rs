@@ -45,7 +45,7 @@ struct RecordStream {
     /// The log end at the start of the leader epoch. Followers can subscribe once everything below
     /// is on disk.
     epoch_start: Offset,
-    subscribers: SmallVec<[(NodeId, Arc<dyn AppendSubscriber>); 2]>,
+    subscribers: SmallVec<(NodeId, Arc<dyn AppendSubscriber>), 2>,
 }
 
 impl AppendSubscribers {

@@ -27,7 +27,7 @@ struct Replica {
 /// never outlive their epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Isr {
-    replicas: SmallVec<[Replica; 3]>,
+    replicas: SmallVec<Replica, 3>,
     /// The smallest ISR that may commit records (`PartitionRegistration::minimum_isr`).
     minimum: usize,
     /// A follower outside the ISR for which the high watermark waits, so that it can reach it and join.

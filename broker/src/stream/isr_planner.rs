@@ -93,7 +93,7 @@ pub(super) struct IsrInputs<'a> {
 #[derive(Debug)]
 pub(super) struct IsrPlanner {
     leader: NodeId,
-    followers: SmallVec<[Follower; 2]>,
+    followers: SmallVec<Follower, 2>,
     samples: VecDeque<Sample>,
     /// The partition epoch that the open proposal is based on.
     proposed: Option<PartitionEpoch>,
@@ -101,8 +101,8 @@ pub(super) struct IsrPlanner {
     leader_is_full: bool,
     /// As of the last check of this registration: the replicas that should leave if the ISR can spare them, and those
     /// that are about to stop.
-    degraded: SmallVec<[NodeId; 2]>,
-    stopping: SmallVec<[NodeId; 2]>,
+    degraded: SmallVec<NodeId, 2>,
+    stopping: SmallVec<NodeId, 2>,
     link_grace: Duration,
 }
 

@@ -461,7 +461,7 @@ impl MetadataPlane for LossyPlane {
     fn propose(&self, command: Command) -> Proposal<'_> {
         let left = self
             .lost
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
                 left.checked_sub(1)
             });
         match self.loss {

@@ -38,7 +38,7 @@ pub(super) struct PendingAck {
 }
 
 /// Appends whose wait is over. A commit of the WAL usually acknowledges one or two per partition.
-pub(super) type DueAcks = SmallVec<[PendingAck; 2]>;
+pub(super) type DueAcks = SmallVec<PendingAck, 2>;
 
 /// Appends that wait until one offset (the flushed end or the high watermark) reaches their end, in
 /// the order of their ends.
@@ -107,7 +107,7 @@ struct PendingRead {
 }
 
 /// Readers whose wait is over.
-pub(super) type DueReaders = SmallVec<[Weak<dyn DataWaiter>; 4]>;
+pub(super) type DueReaders = SmallVec<Weak<dyn DataWaiter>, 4>;
 
 /// Readers that wait for data. Each is notified once.
 ///

@@ -18,7 +18,7 @@ const MIN_SHARED_BYTES: usize = 512;
 const MAX_BLOCK_BYTES: usize = 16 << 10;
 
 /// The parts of one write.
-pub(super) type Slices<'a> = SmallVec<[IoSlice<'a>; 64]>;
+pub(super) type Slices<'a> = SmallVec<IoSlice<'a>, 64>;
 
 /// What consecutive appends have between two positions of their file.
 pub(super) fn parts(

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::backlog::Ticket;
 use super::context::WalContext;
@@ -15,7 +15,7 @@ pub(super) struct FileAppends {
     pub(super) start: u64,
     pub(super) bytes: u64,
     /// Never empty.
-    appends: SmallVec<[Append; 2]>,
+    appends: SmallVec<Append, 2>,
     refusal: Option<Refusal>,
     _ticket: Ticket,
 }
@@ -26,7 +26,7 @@ impl FileAppends {
             file,
             start: first.position,
             bytes: first.data.len() as u64,
-            appends: smallvec![first],
+            appends: SmallVec::from([first]),
             refusal: None,
             _ticket: ticket,
         }

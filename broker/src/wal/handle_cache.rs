@@ -72,7 +72,7 @@ impl HandleCache {
     pub(super) fn try_pin(&self) -> bool {
         let add = |pinned| (pinned < self.limit / 4).then_some(pinned + 1);
         self.pinned
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, add)
             .is_ok()
     }
 

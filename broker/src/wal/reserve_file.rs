@@ -123,7 +123,7 @@ impl ReserveFile {
         let add = |reserved: u64| reserved.checked_add(space).filter(|all| *all <= self.bytes);
         let order = Ordering::Relaxed;
         self.is_ready.load(Ordering::Acquire)
-            && (space == 0 || self.reserved.fetch_update(order, order, add).is_ok())
+            && (space == 0 || self.reserved.try_update(order, order, add).is_ok())
     }
 
     /// Notes that a file has reserved space, until `release`.

@@ -76,6 +76,7 @@ impl CertifiedKey {
         let key = key
             .filter(|_| !is_encrypted)
             .ok_or(CertificateProblem::NoKey)?;
+        #[expect(deprecated, reason = "the operator shares the broker's choice of ring")]
         let provider = rustls::crypto::ring::default_provider();
         rustls::sign::CertifiedKey::from_der(chain, key, &provider).map_err(|why| match why {
             rustls::Error::InconsistentKeys(_) => CertificateProblem::WrongKey,

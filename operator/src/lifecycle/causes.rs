@@ -100,7 +100,7 @@ pub(super) fn of_missing_leader(state: &ClusterState) -> String {
     let cause = format!(
         "{}{}If most voters run, check the network between the pods, and their logs",
         of_machine.unwrap_or_default(),
-        of_other.map(|it| format!("{it}. ")).unwrap_or_default()
+        of_other.map_or_default(|it| format!("{it}. "))
     );
     if state.formed {
         format!(

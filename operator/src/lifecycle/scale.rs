@@ -184,7 +184,7 @@ pub(super) fn await_pod_removal(state: &ClusterState) -> Recommendation {
     };
     let mut terminating = surplus_pods(pool).into_iter().filter(|pod| pod.terminating);
     let why = terminating.find_map(causes::of_pod);
-    let why = why.map(|why| format!(". {why}")).unwrap_or_default();
+    let why = why.map_or_default(|why| format!(". {why}"));
     let message = format!("Removing the last pods of pool {}{why}", pool.name);
     Recommendation::in_progress(SCALE_DOWN, message)
 }

@@ -31,7 +31,7 @@ pub(super) fn suspend(state: &ClusterState) -> Decision {
     let total = usize::try_from(total).unwrap_or(0).max(stopping);
     let pods = state.nodes.values().filter_map(|node| node.pod.as_ref());
     let why = pods.filter(|pod| pod.terminating).find_map(causes::of_pod);
-    let why = why.map(|why| format!(". {why}")).unwrap_or_default();
+    let why = why.map_or_default(|why| format!(". {why}"));
     let operation = Operation {
         kind: SUSPEND,
         step: format!(

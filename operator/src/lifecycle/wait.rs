@@ -15,7 +15,7 @@ pub(super) fn await_replicas(
     kind: &'static str,
 ) -> Recommendation {
     let why = causes::of_lag(state, metadata);
-    let advice = why.map(|why| format!(". {why}")).unwrap_or_default();
+    let advice = why.map_or_default(|why| format!(". {why}"));
     let message = format!(
         "Waiting until all replicas of {} are in sync{advice}",
         count(metadata.under_replicated, "partition")

@@ -28,7 +28,7 @@ pub fn broker_spec<'a>(
     let skipped = users.filter(|_| spec.acls || spec.quotas);
     MirrorSpec {
         topics: Some(filter(&spec.topics)),
-        groups: Some(spec.groups.as_ref().map(filter).unwrap_or_default()),
+        groups: Some(spec.groups.as_ref().map_or_default(filter)),
         acls: spec.acls,
         quotas: spec.quotas,
         forward_produce: spec.forward_produce,

@@ -101,10 +101,7 @@ pub fn current_entries(secret: Option<&Secret>, user: &ChronikUser) -> SecretDat
     let requested = user.annotations().get(ROTATE);
     let is_current =
         |it: &&Secret| requested.is_none() || it.annotations().get(ROTATE) == requested;
-    secret
-        .filter(is_current)
-        .map(intact_entries)
-        .unwrap_or_default()
+    secret.filter(is_current).map_or_default(intact_entries)
 }
 
 /// The merge patch that gives a Secret these credentials. `None` if it needs no change. Entries, labels

@@ -97,10 +97,7 @@ impl Namespace {
     pub fn list(&self, kind: &str, selector: &str) -> Vec<Value> {
         let output = self.kubectl(&["get", kind, "-l", selector, "-o", "json"]);
         let mut list: Value = serde_json::from_str(&output).expect("kubectl writes JSON");
-        list["items"]
-            .as_array_mut()
-            .map(std::mem::take)
-            .unwrap_or_default()
+        list["items"].as_array_mut().map_or_default(std::mem::take)
     }
 
     /// Runs a command in a pod.

@@ -171,7 +171,7 @@ fn a_small_batch_passes_a_request_with_many_compressed_ones() {
 }
 
 fn client_hello() -> Vec<u8> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(chronik_base::io::net::tls::crypto_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("the provider has them")

@@ -31,7 +31,7 @@ fn tls_client_as(
 ) -> TlsClient {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(pem::certificates(trusted.pem().as_bytes()).unwrap());
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(chronik_base::io::net::tls::crypto_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()

@@ -54,7 +54,7 @@ fn produce_to_all(client: &mut RawConnection, partitions: &[i32], offset: usize)
     }
     let response = client.request(api_key::PRODUCE, 3, &body);
     // After the topic, each partition has its index, an error code, an offset and a timestamp.
-    let results = response[4 + (2 + TOPIC.len()) + 4..].chunks_exact(4 + 2 + 8 + 8);
+    let (results, _) = response[4 + (2 + TOPIC.len()) + 4..].as_chunks::<{ 4 + 2 + 8 + 8 }>();
     assert_eq!(results.len(), partitions.len());
     for result in results {
         assert_eq!(read_i16(result, 4), 0);

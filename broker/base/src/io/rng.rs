@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use uuid::Uuid;
 
 /// A random number generator. Clones share one sequence.
@@ -15,7 +15,7 @@ pub struct Rng(Arc<Mutex<StdRng>>);
 impl Rng {
     /// A generator with a seed from the operating system.
     pub fn from_os() -> Self {
-        Self(Arc::new(Mutex::new(StdRng::from_os_rng())))
+        Self(Arc::new(Mutex::new(rand::make_rng())))
     }
 
     /// A generator with a fixed seed, which always produces the same sequence.

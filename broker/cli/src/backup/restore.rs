@@ -157,7 +157,7 @@ pub(super) async fn run(
     let admin = args.admin.with_request_timeout(SEARCH_TIMEOUT);
     let connection = source.connect(&admin, global).await?;
     let path = args.group_offsets.as_deref();
-    let shown = path.map(|it| it.display().to_string()).unwrap_or_default();
+    let shown = path.map_or_default(|it| it.display().to_string());
     let of_file = |why| Failure::Failed(format!("cannot write --group-offsets {shown}: {why}"));
     // First, because the restore can't be repeated to get the offsets.
     let file = path

@@ -9,7 +9,7 @@ use chronik_client::records::ProducerRecord;
 use chronik_client::units::Time;
 use clap::Args;
 use parking_lot::Mutex;
-use rand::RngCore;
+use rand::Rng;
 use serde::Serialize;
 
 use super::histogram::Histogram;

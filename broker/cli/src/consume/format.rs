@@ -61,7 +61,7 @@ pub(super) fn parse(text: &str) -> Result<RecordFormat, String> {
                     continue;
                 }
                 other => {
-                    let shown = other.map(String::from).unwrap_or_default();
+                    let shown = other.map_or_default(String::from);
                     return Err(format!(
                         "unknown directive '%{shown}': use one of %k %v %K %V %t %p %o %T %D %h %%"
                     ));
@@ -70,7 +70,7 @@ pub(super) fn parse(text: &str) -> Result<RecordFormat, String> {
             '\\' => {
                 let escape = characters.next();
                 let Some(unescaped) = escape.and_then(unescape) else {
-                    let shown = escape.map(String::from).unwrap_or_default();
+                    let shown = escape.map_or_default(String::from);
                     return Err(format!(
                         "unknown escape '\\{shown}': use one of \\n \\t \\0 \\\\"
                     ));

@@ -192,8 +192,7 @@ fn print_instructions(
         .as_ref()
         .map(|it| ("schema registry", it.address.port));
     let registry_variable = registry
-        .map(|(_, port)| format!(" CHRONIK_SCHEMA_REGISTRY=http://localhost:{port}"))
-        .unwrap_or_default();
+        .map_or_default(|(_, port)| format!(" CHRONIK_SCHEMA_REGISTRY=http://localhost:{port}"));
     let urls = console.into_iter().chain(registry);
     let mut urls: Vec<String> = urls
         .map(|(name, port)| format!("The {name} is at http://localhost:{port}\n"))

@@ -87,7 +87,7 @@ mod tests {
         };
         assert_eq!(outcome(vec![], vec![]), "why; nothing was written");
         assert_eq!(
-            outcome(vec![1..=4, 7..=7], vec![5..=5]),
+            outcome(vec![1..=4, 7..=7], Vec::from_iter(Some(5..=5))),
             "why; written: records 1-4, 7; possibly written: record 5"
         );
         let many = outcome((1..=50).map(|n| 2 * n..=2 * n).collect(), vec![]);

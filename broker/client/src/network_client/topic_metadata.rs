@@ -40,7 +40,7 @@ impl From<MetadataResponseTopic> for TopicMetadata {
             .collect();
         partitions.sort_by_key(|partition| partition.index);
         Self {
-            name: topic.name.map(StrBytes::into_string).unwrap_or_default(),
+            name: topic.name.map_or_default(StrBytes::into_string),
             id: topic.topic_id,
             internal: topic.is_internal,
             partitions,

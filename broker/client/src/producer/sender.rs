@@ -441,7 +441,7 @@ mod tests {
         let report = producer.finish().await;
         assert_eq!(report.invalid_record, Some(2));
         assert_eq!(report.written, [1..=1, 3..=3]);
-        assert_eq!(report.in_doubt, [5..=5]);
+        assert_eq!(report.in_doubt, std::slice::from_ref(&(5..=5)));
     }
 
     #[tokio::test]

@@ -240,7 +240,7 @@ impl RegistryClient {
     ) -> Result<Verdict> {
         let (subject, version) = (
             segment(subject)?,
-            version.map(|it| format!("/{it}")).unwrap_or_default(),
+            version.map_or_default(|it| format!("/{it}")),
         );
         let target = format!(
             "/compatibility/subjects/{subject}/versions{version}?verbose=true&normalize={normalizes}"
@@ -256,9 +256,7 @@ impl RegistryClient {
         version: Option<i32>,
         is_permanent: bool,
     ) -> Result<()> {
-        let version = version
-            .map(|it| format!("/versions/{it}"))
-            .unwrap_or_default();
+        let version = version.map_or_default(|it| format!("/versions/{it}"));
         let target = format!(
             "/subjects/{}{version}?permanent={is_permanent}",
             segment(subject)?

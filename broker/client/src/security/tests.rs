@@ -80,7 +80,7 @@ async fn tls_broker(
     key: &KeyPair,
     clients: Option<&Authority>,
 ) -> MockBroker {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(chronik_base::io::net::tls::crypto_provider());
     let verifier = clients.map_or_else(WebPkiClientVerifier::no_client_auth, |authority| {
         let mut roots = RootCertStore::empty();
         roots.add(authority.der().clone()).unwrap();

@@ -104,9 +104,7 @@ pub(super) fn read_yaml(
         let name = scalar_text(name).ok_or_else(|| invalid("a name is not a text".to_owned()))?;
         let line = line_of(text, &name, is_nested);
         let value = value_text(value).ok_or_else(|| {
-            let position = line
-                .map(|line| format!(" (line {line})"))
-                .unwrap_or_default();
+            let position = line.map_or_default(|line| format!(" (line {line})"));
             invalid(match value {
                 serde_yaml::Value::Null => format!("{name}{position} has no value"),
                 _ => format!("the value of {name}{position} is not a text, number or list"),

@@ -1,6 +1,6 @@
 //! Charts of the history that the nodes keep, as SVG. The script adds the cursor.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::table::list_url;
 use super::{Level, panel, segments, text};
@@ -54,7 +54,7 @@ fn trim(history: &mut History) {
     }
 }
 
-pub(crate) fn span_switch(cx: &Context<'_>) -> Markup {
+pub(crate) fn span_switch(cx: &Context<'_>) -> Html {
     let current = cx.params().get("span").unwrap_or("auto");
     let choices = SPANS.map(|(name, label, _)| (name, label));
     html! { nav.segments aria-label="Time span" { (segments(&list_url(cx), "span", current, &choices)) } }
@@ -98,7 +98,7 @@ pub(crate) fn chart(
     history: &History,
     lines: &[Line],
     marks: &[Mark],
-) -> Markup {
+) -> Html {
     panel(
         title,
         legend(lines),
@@ -113,12 +113,12 @@ pub(crate) fn chart_with_switch(
     unit: Unit,
     history: &History,
     lines: &[Line],
-) -> Markup {
+) -> Html {
     let aside = html! { div.actions { (legend(lines)) (span_switch(cx)) } };
     panel(title, aside, drawing(title, unit, history, lines, &[]))
 }
 
-fn legend(lines: &[Line]) -> Markup {
+fn legend(lines: &[Line]) -> Html {
     html! {
         ul.legend {
             @for (index, line) in lines.iter().enumerate() {
@@ -128,7 +128,7 @@ fn legend(lines: &[Line]) -> Markup {
     }
 }
 
-fn drawing(title: &str, unit: Unit, history: &History, lines: &[Line], marks: &[Mark]) -> Markup {
+fn drawing(title: &str, unit: Unit, history: &History, lines: &[Line], marks: &[Mark]) -> Html {
     let highest = highest(lines.iter().flat_map(|it| &it.values));
     let top = round_up(highest.unwrap_or(0.0));
     let last = (history.points.len() as i64 - 1).max(1);
@@ -206,8 +206,8 @@ fn time_labels(start_ms: i64, length_ms: i64) -> Vec<(f64, String)> {
 }
 
 /// The course of a value in the last five minutes, without axes.
-pub(crate) fn sparkline(history: Option<&History>, measure: Measure) -> Markup {
-    let points = history.map(|it| &it.points[..]).unwrap_or_default();
+pub(crate) fn sparkline(history: Option<&History>, measure: Measure) -> Html {
+    let points = history.map_or_default(|it| &it.points[..]);
     let recent = points.rchunks(Span::FiveMinutes.steps()).next();
     let mut values = values(recent.unwrap_or_default(), measure);
     values.drain(..values.iter().take_while(|it| it.is_none()).count());
@@ -254,7 +254,7 @@ fn axis_label(unit: Unit, value: f64) -> String {
 }
 
 /// A line over a fill. A missing value is a gap in both.
-fn shape(values: &[Option<f64>], top: f64) -> Markup {
+fn shape(values: &[Option<f64>], top: f64) -> Html {
     let step = SIZE / (values.len().max(2) - 1) as f64;
     let point = |(index, value): (usize, &Option<f64>)| {
         value.map(|it| {

@@ -2,7 +2,7 @@
 
 use chronik_base::security::acl::AclOperation;
 use chronik_base::security::authorizer::Resource;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::frame::sheet_header;
 use super::{Icon, Level, failure, notice, text};
@@ -24,7 +24,7 @@ pub(crate) fn button(
     emphasis: Emphasis,
     url: &Url,
     needs: &[(AclOperation, Resource<'_>)],
-) -> Markup {
+) -> Html {
     let content = html! { @if emphasis == Emphasis::Primary { (Icon::Plus) } (label) };
     html! {
         @if let Some(why) = cx.obstacle(needs) {
@@ -44,7 +44,7 @@ pub(crate) struct Form<'a> {
     back: Url,
     is_destructive: bool,
     /// Fields above the form that change what it shows.
-    preview: Option<Markup>,
+    preview: Option<Html>,
     can_submit: bool,
 }
 
@@ -72,7 +72,7 @@ impl<'a> Form<'a> {
         self
     }
 
-    pub(crate) fn with_preview(mut self, fields: Markup) -> Self {
+    pub(crate) fn with_preview(mut self, fields: Html) -> Self {
         self.preview = Some(fields);
         self
     }
@@ -82,7 +82,7 @@ impl<'a> Form<'a> {
         self
     }
 
-    pub(crate) fn page(self, cx: &Context<'_>, fields: Markup) -> Page {
+    pub(crate) fn page(self, cx: &Context<'_>, fields: Html) -> Page {
         let body = html! {
             section.panel.sheet {
                 (sheet_header(html! { (self.title) }))
@@ -172,7 +172,7 @@ impl<'a> Field<'a> {
         self.is_invalid.then_some("true")
     }
 
-    fn labelled(&self, control: Markup) -> Markup {
+    fn labelled(&self, control: Html) -> Html {
         html! {
             div.field data-key=(self.name) {
                 label for=(self.id()) { (text::text(self.label)) }
@@ -182,7 +182,7 @@ impl<'a> Field<'a> {
         }
     }
 
-    pub(crate) fn input(self) -> Markup {
+    pub(crate) fn input(self) -> Html {
         self.labelled(html! {
             input id=(self.id()) name=(self.name) value=(self.value()) placeholder=[self.placeholder]
                 required[self.is_required] aria-invalid=[self.invalid()] aria-describedby=[self.hint_id()]
@@ -191,14 +191,14 @@ impl<'a> Field<'a> {
     }
 
     /// A password is never sent back.
-    pub(crate) fn password(self) -> Markup {
+    pub(crate) fn password(self) -> Html {
         self.labelled(html! {
             input id=(self.id()) name=(self.name) type="password" required autocomplete="new-password"
                 aria-invalid=[self.invalid()] aria-describedby=[self.hint_id()];
         })
     }
 
-    pub(crate) fn text_area(self, rows: u8) -> Markup {
+    pub(crate) fn text_area(self, rows: u8) -> Html {
         // The parser drops the first line end of a text area.
         self.labelled(html! {
             textarea id=(self.id()) name=(self.name) rows=(rows) placeholder=[self.placeholder]
@@ -208,7 +208,7 @@ impl<'a> Field<'a> {
         })
     }
 
-    pub(crate) fn select(self, choices: &[(&str, &str)]) -> Markup {
+    pub(crate) fn select(self, choices: &[(&str, &str)]) -> Html {
         self.labelled(html! {
             select id=(self.id()) name=(self.name) aria-describedby=[self.hint_id()] {
                 (options(self.value(), choices))
@@ -217,28 +217,23 @@ impl<'a> Field<'a> {
     }
 }
 
-fn options(current: &str, choices: &[(&str, &str)]) -> Markup {
+fn options(current: &str, choices: &[(&str, &str)]) -> Html {
     html! {
         @for (value, label) in choices { option value=(value) selected[*value == current] { (text::escaped(label)) } }
     }
 }
 
 /// A list to choose from in a toolbar, without a visible label.
-pub(crate) fn select(
-    cx: &Context<'_>,
-    name: &str,
-    label: &str,
-    choices: &[(&str, &str)],
-) -> Markup {
+pub(crate) fn select(cx: &Context<'_>, name: &str, label: &str, choices: &[(&str, &str)]) -> Html {
     html! { select name=(name) aria-label=(label) { (options(cx.params().text(name), choices)) } }
 }
 
-pub(crate) fn checkbox(cx: &Context<'_>, name: &str, label: &str) -> Markup {
+pub(crate) fn checkbox(cx: &Context<'_>, name: &str, label: &str) -> Html {
     html! { label.check { input type="checkbox" name=(name) value="true" checked[cx.params().flag(name)]; (label) } }
 }
 
 /// Passes parameters of the request on.
-pub(crate) fn hidden(cx: &Context<'_>, names: &[&str]) -> Markup {
+pub(crate) fn hidden(cx: &Context<'_>, names: &[&str]) -> Html {
     html! {
         @for name in names {
             @if let Some(value) = cx.params().get(name) { input type="hidden" name=(name) value=(value); }
@@ -247,7 +242,7 @@ pub(crate) fn hidden(cx: &Context<'_>, names: &[&str]) -> Markup {
 }
 
 /// Asks for the name of what is about to be deleted.
-pub(crate) fn confirmation(cx: &Context<'_>, name: &str) -> Markup {
+pub(crate) fn confirmation(cx: &Context<'_>, name: &str) -> Html {
     let label = format!("Type {name} to confirm");
     Field::new(cx, "confirm", &label).required().input()
 }
@@ -264,7 +259,7 @@ pub(crate) fn check_confirmation(cx: &Context<'_>, name: &str) -> Result<(), Fai
 }
 
 /// `kind` is the custom resource that may describe what the form changes.
-pub(crate) fn operator_warning(cx: &Context<'_>, kind: &str) -> Markup {
+pub(crate) fn operator_warning(cx: &Context<'_>, kind: &str) -> Html {
     html! {
         @if cx.viewer.about.has_operator {
             (notice(Level::Info, html! {

@@ -1,6 +1,6 @@
 //! What is around every page: the document, the sidebar and the dialogs.
 
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use super::{Icon, Level, logo, notice, text};
 use crate::assets;
@@ -58,7 +58,7 @@ const KEYS: [(&[&str], &str); 6] = [
     (&["?"], "Show this list"),
 ];
 
-fn document(title: &str, body: Markup) -> Markup {
+fn document(title: &str, body: Html) -> Html {
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -76,7 +76,7 @@ fn document(title: &str, body: Markup) -> Markup {
 }
 
 /// A page for someone who is not logged in.
-pub(crate) fn alone(title: &str, body: Markup) -> Markup {
+pub(crate) fn alone(title: &str, body: Html) -> Html {
     document(
         title,
         html! { main.alone { p.brand { (logo()) "Chronik" } (body) } },
@@ -89,7 +89,7 @@ pub(crate) fn render(
     section: Option<Section>,
     page: &Page,
     done: Option<&str>,
-) -> Markup {
+) -> Html {
     let missing = cx.missing();
     let body = html! {
         a.skip href="#main" { "Skip to the content" }
@@ -116,7 +116,7 @@ pub(crate) fn render(
     document(&page.title, body)
 }
 
-fn sidebar(cx: &Context<'_>, current: Option<Section>) -> Markup {
+fn sidebar(cx: &Context<'_>, current: Option<Section>) -> Html {
     let viewer = cx.viewer;
     let user = viewer.principal();
     let principals: Vec<_> = viewer
@@ -157,11 +157,11 @@ fn sidebar(cx: &Context<'_>, current: Option<Section>) -> Markup {
 }
 
 /// The title of a sheet, with the button that closes its dialog.
-pub(crate) fn sheet_header(title: Markup) -> Markup {
+pub(crate) fn sheet_header(title: Html) -> Html {
     html! { header { h1 { (title) } button.button.quiet type="button" data-close title="Close" { (Icon::Close) } } }
 }
 
-fn keys() -> Markup {
+fn keys() -> Html {
     html! {
         section.panel.sheet {
             (sheet_header(html! { "Keys" }))

@@ -1,6 +1,6 @@
 //! Line icons on a grid of 16 by 16, and the logo.
 
-use maud::{Markup, Render, html};
+use maud::{Html, Output, ToHtml, html};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Icon {
@@ -69,14 +69,16 @@ impl Icon {
     }
 }
 
-impl Render for Icon {
-    fn render(&self) -> Markup {
-        html! { svg.icon viewBox="0 0 16 16" aria-hidden="true" { path d=(self.path()) {} } }
+impl ToHtml for Icon {
+    fn append_html_to(&self, output: &mut Output) {
+        output.push(
+            html! { svg.icon viewBox="0 0 16 16" aria-hidden="true" { path d=(self.path()) {} } },
+        );
     }
 }
 
 /// The lines of a log, in the shape of a C.
-pub(crate) fn logo() -> Markup {
+pub(crate) fn logo() -> Html {
     html! {
         svg.logo viewBox="0 0 24 24" aria-hidden="true" {
             rect width="24" height="24" rx="6" {}

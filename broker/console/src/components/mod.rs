@@ -9,7 +9,7 @@ pub(crate) mod text;
 
 use axum::http::StatusCode;
 pub(crate) use icon::{Icon, logo};
-use maud::{Markup, Render, html};
+use maud::{Html, Output, ToHtml, html};
 
 use crate::failure::{Failure, Part};
 use crate::format::{self, UNKNOWN, Unit};
@@ -39,12 +39,12 @@ impl Level {
     }
 }
 
-pub(crate) fn state(level: Level, word: impl Render) -> Markup {
+pub(crate) fn state(level: Level, word: impl ToHtml) -> Html {
     html! { span.state.(level.class()) { (word) } }
 }
 
 /// The title of a page, a line about it, and its buttons.
-pub(crate) fn head(title: impl Render, summary: Markup, actions: Markup) -> Markup {
+pub(crate) fn head(title: impl ToHtml, summary: Html, actions: Html) -> Html {
     html! {
         header.head {
             div { h1 { (title) } div.summary { (summary) } }
@@ -54,11 +54,11 @@ pub(crate) fn head(title: impl Render, summary: Markup, actions: Markup) -> Mark
 }
 
 /// The title of one topic or group, after a link to the list.
-pub(crate) fn subtitle(list: &str, path: &str, name: &str) -> Markup {
+pub(crate) fn subtitle(list: &str, path: &str, name: &str) -> Html {
     html! { a href=(path) { (list) } span.slash aria-hidden="true" { "/" } (text::name(name)) }
 }
 
-pub(crate) fn tabs(cx: &Context<'_>, tabs: &[(&str, Url)]) -> Markup {
+pub(crate) fn tabs(cx: &Context<'_>, tabs: &[(&str, Url)]) -> Html {
     html! {
         nav.tabs aria-label="Views" {
             @for (label, url) in tabs {
@@ -69,7 +69,7 @@ pub(crate) fn tabs(cx: &Context<'_>, tabs: &[(&str, Url)]) -> Markup {
 }
 
 /// Links that set one parameter of a URL.
-pub(crate) fn segments(url: &Url, name: &str, current: &str, choices: &[(&str, &str)]) -> Markup {
+pub(crate) fn segments(url: &Url, name: &str, current: &str, choices: &[(&str, &str)]) -> Html {
     html! {
         @for (value, label) in choices {
             a href=(url.clone().with(name, value)) aria-current=[(*value == current).then_some("true")] { (label) }
@@ -77,12 +77,12 @@ pub(crate) fn segments(url: &Url, name: &str, current: &str, choices: &[(&str, &
     }
 }
 
-pub(crate) fn panel(title: &str, aside: Markup, body: Markup) -> Markup {
+pub(crate) fn panel(title: &str, aside: Html, body: Html) -> Html {
     html! { section.panel { header { h2 { (title) } (aside) } (body) } }
 }
 
 /// The content of a part, or why it is missing.
-pub(crate) fn part<T>(part: &Part<T>, render: impl FnOnce(&T) -> Markup) -> Markup {
+pub(crate) fn part<T>(part: &Part<T>, render: impl FnOnce(&T) -> Html) -> Html {
     match part {
         Part::Loaded(value) => render(value),
         Part::Failed(why) if why.is_forbidden() => html! {
@@ -92,7 +92,7 @@ pub(crate) fn part<T>(part: &Part<T>, render: impl FnOnce(&T) -> Markup) -> Mark
     }
 }
 
-pub(crate) fn notice(level: Level, content: Markup) -> Markup {
+pub(crate) fn notice(level: Level, content: Html) -> Html {
     let icon = match level {
         Level::Good => Icon::Check,
         Level::Idle | Level::Info => Icon::Info,
@@ -101,7 +101,7 @@ pub(crate) fn notice(level: Level, content: Markup) -> Markup {
     html! { div.notice.(level.class()) role=[(level == Level::Bad).then_some("alert")] { (icon) div { (content) } } }
 }
 
-pub(crate) fn failure(why: &Failure) -> Markup {
+pub(crate) fn failure(why: &Failure) -> Html {
     let is_passing = why.status == StatusCode::SERVICE_UNAVAILABLE;
     notice(
         if is_passing {
@@ -114,28 +114,28 @@ pub(crate) fn failure(why: &Failure) -> Markup {
 }
 
 /// Stands where a list has no rows: what belongs there, and how to get it.
-pub(crate) fn empty(icon: Icon, title: &str, explanation: &str, remedy: Markup) -> Markup {
+pub(crate) fn empty(icon: Icon, title: &str, explanation: &str, remedy: Html) -> Html {
     html! { div.empty { (icon) h2 { (title) } p { (text::text(explanation)) } (remedy) } }
 }
 
 /// The same for a small panel.
-pub(crate) fn nothing(explanation: &str) -> Markup {
+pub(crate) fn nothing(explanation: &str) -> Html {
     html! { div.empty { p { (explanation) } } }
 }
 
 /// A command for this cluster.
-pub(crate) fn command(cx: &Context<'_>, arguments: &str) -> Markup {
+pub(crate) fn command(cx: &Context<'_>, arguments: &str) -> Html {
     let bootstrap = &cx.viewer.about.bootstrap;
     html! { code.command { "chronik " (text::text(arguments)) " --bootstrap " (bootstrap) } }
 }
 
 /// One figure, with a line about it and its recent course.
-pub(crate) fn tile(label: &str, figure: Markup, note: Markup, sparkline: Markup) -> Markup {
+pub(crate) fn tile(label: &str, figure: Html, note: Html, sparkline: Html) -> Html {
     html! { section.tile { h2 { (label) } p.figure { (figure) } (sparkline) p.note { (note) } } }
 }
 
 /// A number with its unit in smaller type.
-pub(crate) fn figure(unit: Unit, value: Option<f64>) -> Markup {
+pub(crate) fn figure(unit: Unit, value: Option<f64>) -> Html {
     let Some((number, unit)) = value.map(|it| unit.parts(it)) else {
         return html! { span.muted { (UNKNOWN) } };
     };
@@ -143,7 +143,7 @@ pub(crate) fn figure(unit: Unit, value: Option<f64>) -> Markup {
 }
 
 /// A duration with its units in smaller type.
-pub(crate) fn duration_figure(ms: Option<i64>) -> Markup {
+pub(crate) fn duration_figure(ms: Option<i64>) -> Html {
     html! {
         @for word in format::duration(ms).split(' ') {
             @if word.starts_with(char::is_alphabetic) { small { (word) } } @else {
@@ -154,18 +154,18 @@ pub(crate) fn duration_figure(ms: Option<i64>) -> Markup {
 }
 
 /// A topic with some of its partitions.
-pub(crate) fn topic_partitions(topic: &str, partitions: &[i32]) -> Markup {
+pub(crate) fn topic_partitions(topic: &str, partitions: &[i32]) -> Html {
     html! { div { (topic_link(topic)) span.tag.wrap title="Partitions" { (partition_ranges(partitions)) } } }
 }
 
 /// A bar for a share from 0 to 1. The figure beside it says the same.
-pub(crate) fn meter(level: Level, share: f64) -> Markup {
+pub(crate) fn meter(level: Level, share: f64) -> Html {
     let width = format!("{:.0}%", share.clamp(0.0, 1.0) * 100.0);
     html! { svg.meter.(level.class()) aria-hidden="true" { rect width=(width) height="100%" {} } }
 }
 
 /// How long ago a time was. The time itself is its tooltip.
-pub(crate) fn ago(cx: &Context<'_>, ms: i64) -> Markup {
+pub(crate) fn ago(cx: &Context<'_>, ms: i64) -> Html {
     html! { time title={ (format::time(ms, format::DATE_AND_TIME)) " UTC" } { (format::age(ms, cx.now_ms)) } }
 }
 
@@ -177,20 +177,20 @@ pub(crate) fn group_url(path: &'static str, group: &str) -> Url {
     Url::new(path).with("group", group)
 }
 
-pub(crate) fn topic_link(topic: &str) -> Markup {
+pub(crate) fn topic_link(topic: &str) -> Html {
     html! { a href=(topic_url("/topic", topic)) { (text::name(topic)) } }
 }
 
-pub(crate) fn group_link(group: &str) -> Markup {
+pub(crate) fn group_link(group: &str) -> Html {
     html! { a href=(group_url("/group", group)) { (text::name(group)) } }
 }
 
-pub(crate) fn node_link(node: i32) -> Markup {
+pub(crate) fn node_link(node: i32) -> Html {
     html! { a href=(Url::new("/replication").with("node", node)) { "Node " (node) } }
 }
 
 /// Links to the first topics of a list, and the number of the others.
-pub(crate) fn topic_links<'a>(topics: impl IntoIterator<Item = &'a str>) -> Markup {
+pub(crate) fn topic_links<'a>(topics: impl IntoIterator<Item = &'a str>) -> Html {
     const SHOWN: usize = 3;
     let mut topics = topics.into_iter();
     html! {
@@ -212,9 +212,9 @@ pub(crate) fn partition_ranges(partitions: &[i32]) -> String {
     runs.collect::<Vec<_>>().join(", ")
 }
 
-impl Render for Url {
-    fn render_to(&self, buffer: &mut String) {
-        self.to_string().render_to(buffer);
+impl ToHtml for Url {
+    fn append_html_to(&self, output: &mut Output) {
+        output.push(self.to_string());
     }
 }
 

@@ -1,6 +1,6 @@
 //! Tables with sortable columns, their filter and their pages.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Icon, empty, form};
 use crate::format::{self, UNKNOWN, Unit};
@@ -56,7 +56,7 @@ impl<'a> Column<'a> {
         self
     }
 
-    fn render(self, cx: &Context<'_>) -> Markup {
+    fn render(self, cx: &Context<'_>) -> Html {
         let is_sorted = self.sort.is_some() && self.sort == cx.params().get("sort");
         let is_reversed = cx.params().flag("reverse");
         let is_descending = (self.sort == Some("name")) == is_reversed;
@@ -86,7 +86,7 @@ pub(crate) fn list_url(cx: &Context<'_>) -> Url {
 }
 
 /// A table that scrolls sideways in a narrow window. A row's `data-key` identifies it in a refresh.
-pub(crate) fn table(cx: &Context<'_>, label: &str, columns: &[Column<'_>], rows: Markup) -> Markup {
+pub(crate) fn table(cx: &Context<'_>, label: &str, columns: &[Column<'_>], rows: Html) -> Html {
     html! {
         div.scroll role="group" aria-label=(label) tabindex="0" {
             table {
@@ -98,22 +98,22 @@ pub(crate) fn table(cx: &Context<'_>, label: &str, columns: &[Column<'_>], rows:
 }
 
 /// The content of a cell with a rate. Zero is muted, so that traffic stands out.
-pub(crate) fn rate(unit: Unit, value: impl Into<Option<f64>>) -> Markup {
+pub(crate) fn rate(unit: Unit, value: impl Into<Option<f64>>) -> Html {
     let value = value.into();
     html! { span.muted[value.is_none_or(|it| it == 0.0)] { (unit.show(value)) } }
 }
 
 /// The content of a cell with a count.
-pub(crate) fn amount(value: Option<u64>) -> Markup {
+pub(crate) fn amount(value: Option<u64>) -> Html {
     let exact = format::exact(value.map(|it| i64::try_from(it).unwrap_or(i64::MAX)));
     html! { span.muted[value.is_none_or(|it| it == 0)] { (exact) } }
 }
 
-pub(crate) fn unknown() -> Markup {
+pub(crate) fn unknown() -> Html {
     html! { span.muted { (UNKNOWN) } }
 }
 
-pub(crate) fn search_field(cx: &Context<'_>, label: &str, is_wide: bool) -> Markup {
+pub(crate) fn search_field(cx: &Context<'_>, label: &str, is_wide: bool) -> Html {
     html! {
         div.filter.wide[is_wide] {
             (Icon::Search)
@@ -125,7 +125,7 @@ pub(crate) fn search_field(cx: &Context<'_>, label: &str, is_wide: bool) -> Mark
 }
 
 /// Filters a list while one types. `controls` are further fields of the form.
-pub(crate) fn filter(cx: &Context<'_>, label: &str, controls: Markup) -> Markup {
+pub(crate) fn filter(cx: &Context<'_>, label: &str, controls: Html) -> Html {
     html! {
         form.toolbar action=(cx.url.path()) data-filter role="search" {
             (form::hidden(cx, &["topic", "sort", "reverse"]))
@@ -142,9 +142,9 @@ pub(crate) fn list<T>(
     noun: &str,
     listing: &Listing<T>,
     columns: &[Column<'_>],
-    row: impl Fn(&T) -> Markup,
-    if_empty: Markup,
-) -> Markup {
+    row: impl Fn(&T) -> Html,
+    if_empty: Html,
+) -> Html {
     match cx.params().get("q") {
         _ if listing.total > 0 => html! {
             (table(cx, &format!("{noun}s"), columns, html! { @for it in &listing.rows { (row(it)) } }))
@@ -160,7 +160,7 @@ pub(crate) fn list<T>(
     }
 }
 
-pub(crate) fn pages(cx: &Context<'_>, noun: &str, page: u32, total: u32) -> Markup {
+pub(crate) fn pages(cx: &Context<'_>, noun: &str, page: u32, total: u32) -> Html {
     let (first, last) = ((page - 1) * PAGE_ROWS + 1, total.min(page * PAGE_ROWS));
     html! {
         @if total > PAGE_ROWS {

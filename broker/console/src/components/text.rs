@@ -3,7 +3,7 @@
 
 use std::fmt::Write;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::json::{self, TokenKind};
 
@@ -33,7 +33,7 @@ pub(crate) fn escaped(text: &str) -> String {
     escaped
 }
 
-fn with_escapes(text: &str, needs_escape: impl Fn(char) -> bool + Copy) -> Markup {
+fn with_escapes(text: &str, needs_escape: impl Fn(char) -> bool + Copy) -> Html {
     html! {
         @for part in text.split_inclusive(needs_escape) {
             @let plain = part.trim_end_matches(needs_escape);
@@ -46,17 +46,17 @@ fn with_escapes(text: &str, needs_escape: impl Fn(char) -> bool + Copy) -> Marku
 }
 
 /// The text in one line.
-pub(crate) fn text(text: &str) -> Markup {
+pub(crate) fn text(text: &str) -> Html {
     with_escapes(text, is_hidden)
 }
 
 /// The text with its line ends and tabs.
-pub(crate) fn lines(text: &str) -> Markup {
+pub(crate) fn lines(text: &str) -> Html {
     with_escapes(text, |it| is_hidden(it) && it != '\n' && it != '\t')
 }
 
 /// The name of a topic, group, client or user. A long one keeps both ends, where names differ.
-pub(crate) fn name(name: &str) -> Markup {
+pub(crate) fn name(name: &str) -> Html {
     let length = name.chars().count();
     if length <= NAME_LENGTH {
         return html! { span.mono { (text(name)) } };
@@ -78,7 +78,7 @@ pub(crate) fn as_utf8(bytes: &[u8], is_cut: bool) -> Option<&str> {
 }
 
 /// Any bytes as text. Those that are not UTF-8 appear as escapes.
-pub(crate) fn lossless(bytes: &[u8]) -> Markup {
+pub(crate) fn lossless(bytes: &[u8]) -> Html {
     html! {
         @for chunk in bytes.utf8_chunks() {
             (lines(chunk.valid()))
@@ -87,7 +87,7 @@ pub(crate) fn lossless(bytes: &[u8]) -> Markup {
     }
 }
 
-fn token(kind: TokenKind, token: &str) -> Markup {
+fn token(kind: TokenKind, token: &str) -> Html {
     let token = &json::readable(token);
     match kind {
         TokenKind::Key => html! { span.json-key { (text(token)) } },
@@ -98,7 +98,7 @@ fn token(kind: TokenKind, token: &str) -> Markup {
 }
 
 /// JSON, or its beginning, in one line.
-pub(crate) fn compact_json(document: &str) -> Markup {
+pub(crate) fn compact_json(document: &str) -> Html {
     html! {
         @for (kind, content) in json::tokens(document) {
             (token(kind, content)) (json::space_after(kind))
@@ -107,7 +107,7 @@ pub(crate) fn compact_json(document: &str) -> Markup {
 }
 
 /// JSON, or its beginning, with a line for each member.
-pub(crate) fn indented_json(document: &str) -> Markup {
+pub(crate) fn indented_json(document: &str) -> Html {
     html! { @for (space, kind, content) in json::indented(document) { (space) (token(kind, content)) } }
 }
 
@@ -119,7 +119,7 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
 }
 
 /// Lines with the position, the bytes in hex, and those that are printable ASCII.
-pub(crate) fn hex_dump(bytes: &[u8]) -> Markup {
+pub(crate) fn hex_dump(bytes: &[u8]) -> Html {
     let printable = |byte: &u8| {
         if (b' '..=b'~').contains(byte) {
             char::from(*byte)
@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     /// What a browser shows. Fails if the markup has other elements than this module's.
-    fn shown(markup: Markup) -> String {
+    fn shown(markup: Html) -> String {
         let own = regex_lite::Regex::new(r#"<span class="[a-z-]+"( title="[^"<]*")?>|</span>"#);
         let text = own
             .unwrap()

@@ -18,7 +18,7 @@ use axum::http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode,
 use bytes::{Bytes, BytesMut};
 use chronik_base::security::{Identity, Principal};
 use futures::StreamExt as _;
-use maud::Markup;
+use maud::Html;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -288,7 +288,7 @@ fn error_response(Rejection(status, message): &Rejection, is_api: bool) -> Respo
     }
 }
 
-fn html_response(status: StatusCode, page: Markup) -> Response<Bytes> {
+fn html_response(status: StatusCode, page: Html) -> Response<Bytes> {
     response(status, "text/html; charset=utf-8", page.into_string())
 }
 

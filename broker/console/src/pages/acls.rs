@@ -6,7 +6,7 @@ use chronik_base::security::acl::{
     ResourcePattern, ResourceType, WILDCARD,
 };
 use chronik_client::admin;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Serialize;
 
 use super::users::{ALTER_CLUSTER, header};
@@ -67,7 +67,7 @@ impl Acl {
         ]
     }
 
-    fn permission(&self) -> Markup {
+    fn permission(&self) -> Html {
         if self.permission == AclPermissionType::Deny.name() {
             state(Level::Bad, "Deny")
         } else {
@@ -75,7 +75,7 @@ impl Acl {
         }
     }
 
-    fn resource(&self) -> Markup {
+    fn resource(&self) -> Html {
         html! {
             span.muted { (self.resource_type.to_lowercase().replace('_', " ")) " " }
             (text::name(&self.name))

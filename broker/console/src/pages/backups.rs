@@ -1,6 +1,6 @@
 //! The part of the overview about backups and the object store.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::components::{Level, ago, duration_figure, figure, notice, state, text, tile};
 use crate::facts::{BackupState, Backups};
@@ -18,7 +18,7 @@ fn verdict(backups: &Backups) -> (Level, &'static str) {
 }
 
 /// A few words for the line below the title.
-pub(super) fn summary(cx: &Context<'_>, backups: Option<&Backups>) -> Markup {
+pub(super) fn summary(cx: &Context<'_>, backups: Option<&Backups>) -> Html {
     let Some(it) = backups else {
         return state(Level::Idle, "No backups");
     };
@@ -30,7 +30,7 @@ pub(super) fn summary(cx: &Context<'_>, backups: Option<&Backups>) -> Markup {
     )
 }
 
-pub(super) fn section(cx: &Context<'_>, backups: Option<&Backups>) -> Markup {
+pub(super) fn section(cx: &Context<'_>, backups: Option<&Backups>) -> Html {
     let Some(it) = backups else {
         let setting = if cx.viewer.about.has_operator {
             "spec.objectStorage"

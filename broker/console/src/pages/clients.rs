@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Serialize;
 
 use crate::components::table::{self, Column, rate, unknown};
@@ -14,7 +14,7 @@ use crate::listing::{self, Listing, SortKey, Words};
 use crate::params::Url;
 use crate::view::{Context, Page, View};
 
-fn header(cx: &Context<'_>) -> Markup {
+fn header(cx: &Context<'_>) -> Html {
     html! {
         (head("Clients", html! {}, html! {}))
         (tabs(cx, &[("Connected", Url::new("/clients")), ("Refused", Url::new("/refusals"))]))

@@ -1,7 +1,7 @@
 //! The pages that say why a request has failed.
 
 use axum::http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::components::{Icon, frame, text};
 use crate::failure::Failure;
@@ -16,7 +16,7 @@ fn title_and_icon(status: StatusCode) -> (&'static str, Icon) {
     }
 }
 
-fn explanation(status: StatusCode, message: &str) -> Markup {
+fn explanation(status: StatusCode, message: &str) -> Html {
     let (title, icon) = title_and_icon(status);
     html! {
         section.panel {
@@ -35,7 +35,7 @@ fn explanation(status: StatusCode, message: &str) -> Markup {
 }
 
 /// For someone who is not logged in.
-pub(crate) fn render(status: StatusCode, message: &str) -> Markup {
+pub(crate) fn render(status: StatusCode, message: &str) -> Html {
     frame::alone(title_and_icon(status).0, explanation(status, message))
 }
 

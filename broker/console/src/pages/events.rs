@@ -1,7 +1,7 @@
 //! The timeline: changes to the metadata in their order, and refused clients among them.
 
 use futures::join;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Serialize;
 
 use super::replication;
@@ -62,7 +62,7 @@ impl Entry {
     }
 
     /// The first partitions that an event has changed, with their leaders.
-    fn examples(&self) -> Markup {
+    fn examples(&self) -> Html {
         const SHOWN: usize = 4;
         let Self::Event(event) = self else {
             return html! {};
@@ -100,7 +100,7 @@ impl Timeline {
     ) -> Result<Self, Failure> {
         let (events, refusals) = join!(cx.viewer.events(limit), cx.viewer.refusals());
         // Refusals need a further permission. Without it the timeline has only the events.
-        let mut refusals = refusals.map(|it| cx.accept(it)).unwrap_or_default();
+        let mut refusals = refusals.map_or_default(|it| cx.accept(it));
         refusals.truncate(refusal_limit);
         Ok(Self::merge(cx.accept(events?), refusals))
     }
@@ -131,7 +131,7 @@ impl Timeline {
         self.0.iter().filter(is_notable).map(mark).collect()
     }
 
-    pub(super) fn latest(&self, cx: &Context<'_>, limit: usize) -> Markup {
+    pub(super) fn latest(&self, cx: &Context<'_>, limit: usize) -> Html {
         if self.0.is_empty() {
             return nothing("Nothing has happened since the nodes started.");
         }

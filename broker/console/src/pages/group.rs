@@ -9,7 +9,7 @@ use chronik_client::offsets::TopicPartition;
 use chronik_protocol::message;
 use futures::join;
 use kafka_wire::list_groups_response::ListedGroup;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Serialize;
 
 use super::groups::{GroupRow, group_state};
@@ -215,7 +215,7 @@ impl View for Group {
 }
 
 impl Group {
-    fn tiles(&self) -> Markup {
+    fn tiles(&self) -> Html {
         let (group, history) = (&self.summary, Some(&self.history));
         let trend = html! {
             @match group.lag_rate {
@@ -253,7 +253,7 @@ impl Group {
         }
     }
 
-    fn member_table(&self, cx: &Context<'_>) -> Markup {
+    fn member_table(&self, cx: &Context<'_>) -> Html {
         if self.members.is_empty() {
             return nothing("No consumer is in this group now, so its offsets can be reset.");
         }
@@ -283,7 +283,7 @@ impl Group {
         table(cx, "Members", &columns, rows)
     }
 
-    fn offset_table(&self, cx: &Context<'_>) -> Markup {
+    fn offset_table(&self, cx: &Context<'_>) -> Html {
         let columns = [
             Column::text("Partition").sorted_by("name"),
             Column::text("Consumer").optional(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use chronik_client::admin::{self, GroupOffsets, OffsetReset, ResetTarget};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Serialize;
 
 use super::plan::{self, Change};
@@ -32,7 +32,7 @@ async fn existing_group(cx: &Context<'_>) -> Result<GroupOffsets, Failure> {
     Ok(group)
 }
 
-fn members_notice(members: u32) -> Markup {
+fn members_notice(members: u32) -> Html {
     html! {
         @if members > 0 {
             div #members {

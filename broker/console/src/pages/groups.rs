@@ -7,7 +7,7 @@ use chronik_protocol::message;
 use futures::join;
 use kafka_wire::ListGroupsRequest;
 use kafka_wire::list_groups_response::ListedGroup;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Serialize;
 
 use crate::ask_each;
@@ -63,7 +63,7 @@ impl GroupRow {
     }
 
     /// Where the lag is going.
-    pub(super) fn outlook(&self) -> Markup {
+    pub(super) fn outlook(&self) -> Html {
         let is_recent = self.lag_ms.is_some_and(|age| age < NOTABLE_AGE_MS);
         match (self.lag, self.seconds_to_catch_up) {
             (None, _) => unknown(),
@@ -88,7 +88,7 @@ impl GroupRow {
     }
 }
 
-pub(super) fn group_state(name: &str) -> Markup {
+pub(super) fn group_state(name: &str) -> Html {
     match name {
         "Stable" => state(Level::Good, name),
         "Empty" | "Dead" => state(Level::Idle, name),
@@ -219,7 +219,7 @@ async fn add_share_lags(cx: &Context<'_>, rows: &mut [GroupRow]) {
     }
 }
 
-pub(super) fn short_table(cx: &Context<'_>, rows: &[GroupRow]) -> Markup {
+pub(super) fn short_table(cx: &Context<'_>, rows: &[GroupRow]) -> Html {
     let columns = [
         Column::text("Group"),
         Column::number("Lag"),

@@ -1,6 +1,6 @@
 //! The login form.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::components::{Level, frame, notice, text};
 
@@ -17,9 +17,9 @@ pub(crate) struct LoginForm<'a> {
     pub error: Option<&'a str>,
 }
 
-pub(crate) fn render(form: &LoginForm<'_>) -> Markup {
+pub(crate) fn render(form: &LoginForm<'_>) -> Html {
     let has_provider = form.provider_url.is_some();
-    let way = |fields: Markup, button: &str, is_first: bool| {
+    let way = |fields: Html, button: &str, is_first: bool| {
         html! {
             form method="post" action="/login" {
                 input type="hidden" name="next" value=(form.next);

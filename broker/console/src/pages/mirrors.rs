@@ -1,6 +1,6 @@
 //! The mirrors of other clusters: how far their topics and groups are, and what needs attention.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Serialize;
 
 use crate::components::table::{self, Column};
@@ -79,7 +79,7 @@ impl Summary {
         }
     }
 
-    fn verdict(&self) -> Markup {
+    fn verdict(&self) -> Html {
         match self.state {
             MirrorState::Paused => state(Level::Idle, "Paused"),
             MirrorState::Ended => state(Level::Idle, "Ended"),
@@ -91,7 +91,7 @@ impl Summary {
         }
     }
 
-    fn render(&self) -> Markup {
+    fn render(&self) -> Html {
         let of = |part: u32, all: u32| html! { (part) small { "of " (all) } };
         let source = html! {
             "Cluster " span.mono { (text::text(&self.source_cluster_id)) }
@@ -120,7 +120,7 @@ impl Summary {
     }
 }
 
-fn lines(level: Level, title: &str, lines: &[String]) -> Markup {
+fn lines(level: Level, title: &str, lines: &[String]) -> Html {
     let content = html! {
         p { strong { (title) } }
         @for line in lines.iter().take(LISTED_LINES) { p { (text::text(line)) } }
@@ -149,7 +149,7 @@ fn rows<T: Clone>(
     rows
 }
 
-fn page(cx: &Context<'_>, mirrors: &[Summary], filter: &str, list: Markup) -> Page {
+fn page(cx: &Context<'_>, mirrors: &[Summary], filter: &str, list: Html) -> Page {
     let body = html! {
         (head("Mirrors", html! {}, html! {}))
         @if mirrors.is_empty() {
@@ -208,7 +208,7 @@ impl View for Topics {
     }
 }
 
-fn topic_row(Row { mirror, item }: &Row<MirrorTopic>) -> Markup {
+fn topic_row(Row { mirror, item }: &Row<MirrorTopic>) -> Html {
     let (level, word) = match item.state {
         MirrorTopicState::Failed => (Level::Bad, "Failed"),
         MirrorTopicState::Stopping => (Level::Info, "Stopping"),
@@ -239,7 +239,7 @@ fn topic_row(Row { mirror, item }: &Row<MirrorTopic>) -> Markup {
     }
 }
 
-fn state_cell(level: Level, word: &str, reason: &str) -> Markup {
+fn state_cell(level: Level, word: &str, reason: &str) -> Html {
     html! { td.wrap[!reason.is_empty()] { (state(level, word)) @if !reason.is_empty() { p.muted { (text::text(reason)) } } } }
 }
 
@@ -274,7 +274,7 @@ impl View for Groups {
     }
 }
 
-fn group_row(Row { mirror, item }: &Row<MirrorGroup>) -> Markup {
+fn group_row(Row { mirror, item }: &Row<MirrorGroup>) -> Html {
     let (level, word) = match (item.is_promoted, item.is_in_sync) {
         (true, _) => (Level::Idle, "Promoted"),
         (false, true) => (Level::Good, "In sync"),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures::join;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Serialize;
 
 use super::backups;
@@ -104,7 +104,7 @@ impl ClusterState {
         })
     }
 
-    fn render(&self, cx: &Context<'_>, groups: Markup) -> Markup {
+    fn render(&self, cx: &Context<'_>, groups: Html) -> Html {
         let (history, marks) = (&self.history, self.timeline.marks());
         let size = self
             .statuses
@@ -157,7 +157,7 @@ impl ClusterState {
         }
     }
 
-    fn tiles(&self) -> Markup {
+    fn tiles(&self) -> Html {
         let mut total = Traffic::default();
         for status in self.statuses.values() {
             total += status.traffic;
@@ -186,7 +186,7 @@ impl ClusterState {
         }
     }
 
-    fn nodes(&self, cx: &Context<'_>) -> Markup {
+    fn nodes(&self, cx: &Context<'_>) -> Html {
         let columns = [
             Column::text("Node"),
             Column::text("State"),
@@ -218,7 +218,7 @@ impl ClusterState {
                     td.number { (rate(Unit::BytesPerSecond, status.map(|it| it.traffic.bytes_out))) }
                     td.number { (format::size(status.map(|it| it.size_bytes))) }
                     td.number {
-                        @for disk in status.map(|it| &it.disks[..]).unwrap_or_default() { (disk_usage(disk)) }
+                        @for disk in status.map_or_default(|it| &it.disks[..]) { (disk_usage(disk)) }
                         @if status.is_none() { (unknown()) }
                     }
                     td.number.optional {
@@ -231,7 +231,7 @@ impl ClusterState {
     }
 }
 
-fn first_steps(cx: &Context<'_>) -> Markup {
+fn first_steps(cx: &Context<'_>) -> Html {
     let explanation =
         "Create one, and produce a record. Its traffic and its consumers then appear on this page.";
     let remedy = html! { (create_button(cx)) (command(cx, "produce orders")) };
@@ -239,13 +239,10 @@ fn first_steps(cx: &Context<'_>) -> Markup {
 }
 
 /// Three tiles, for the cluster or for a topic.
-pub(super) fn traffic_tiles(traffic: Option<Traffic>, history: Option<&History>) -> Markup {
+pub(super) fn traffic_tiles(traffic: Option<Traffic>, history: Option<&History>) -> Html {
     let busy = traffic.filter(|it| it.records_in > 0.0 && it.bytes_in > 0.0);
     let peak = |measure| {
-        let values = chart::values(
-            history.map(|it| &it.points[..]).unwrap_or_default(),
-            measure,
-        );
+        let values = chart::values(history.map_or_default(|it| &it.points[..]), measure);
         let peak = values.into_iter().flatten().reduce(f64::max);
         html! { "Peak " (Unit::BytesPerSecond.show(peak)) }
     };
@@ -269,7 +266,7 @@ pub(super) fn traffic_tiles(traffic: Option<Traffic>, history: Option<&History>)
     }
 }
 
-pub(super) fn node_state(node: &Node, has_answered: bool) -> Markup {
+pub(super) fn node_state(node: &Node, has_answered: bool) -> Html {
     match node.drain {
         _ if node.fenced => state(Level::Bad, "Down"),
         _ if node.stopping => state(Level::Warning, "Stopping"),
@@ -283,7 +280,7 @@ pub(super) fn node_state(node: &Node, has_answered: bool) -> Markup {
     }
 }
 
-fn raft_role(role: RaftRole) -> Markup {
+fn raft_role(role: RaftRole) -> Html {
     match role {
         RaftRole::Leader => html! { "Controller" },
         RaftRole::Follower => html! { span.muted { "Voter" } },
@@ -292,7 +289,7 @@ fn raft_role(role: RaftRole) -> Markup {
     }
 }
 
-fn disk_usage(disk: &Disk) -> Markup {
+fn disk_usage(disk: &Disk) -> Html {
     let sizes = disk
         .total_bytes
         .zip(disk.free_bytes)

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use chronik_client::admin::PartitionSelection;
 use chronik_client::offsets::TopicPartition;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::components::table::{Column, table};
 use crate::components::{part, text};
@@ -27,11 +27,7 @@ pub(super) struct Change<'a> {
 }
 
 /// A plan, or why there is none. A field that is still empty is no error.
-pub(super) fn effect<T>(
-    cx: &Context<'_>,
-    plan: &Part<T>,
-    render: impl FnOnce(&T) -> Markup,
-) -> Markup {
+pub(super) fn effect<T>(cx: &Context<'_>, plan: &Part<T>, render: impl FnOnce(&T) -> Html) -> Html {
     match plan {
         Part::Failed(why)
             if why
@@ -46,7 +42,7 @@ pub(super) fn effect<T>(
 }
 
 /// `labels` are those of the old offset, the new one, and their difference.
-pub(super) fn preview(cx: &Context<'_>, labels: [&str; 3], changes: &[Change<'_>]) -> Markup {
+pub(super) fn preview(cx: &Context<'_>, labels: [&str; 3], changes: &[Change<'_>]) -> Html {
     let [from, to, difference] = labels.map(Column::number);
     let lines: Vec<_> = changes
         .iter()

@@ -6,7 +6,7 @@ use chronik_base::security::acl::AclOperation;
 use chronik_base::security::authorizer::Resource;
 use chronik_base::security::quota::{EntityName, EntityType, QuotaEntity, QuotaKey};
 use chronik_client::admin;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Serialize;
 
 use super::topic_settings::plain_value;
@@ -78,7 +78,7 @@ impl Quota {
         }
     }
 
-    fn subject(&self) -> Markup {
+    fn subject(&self) -> Html {
         html! {
             span.list {
                 @for (kind, label) in ENTITY_TYPES {
@@ -90,7 +90,7 @@ impl Quota {
         }
     }
 
-    fn limit(&self, key: QuotaKey) -> Markup {
+    fn limit(&self, key: QuotaKey) -> Html {
         let Some(limit) = self.limits.get(key.name()).copied() else {
             return unknown();
         };

@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use chronik_base::record::batch::TimestampType;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::{Serialize, Serializer};
 
 use super::record_query::readable_topic;
@@ -119,7 +119,7 @@ impl Payload {
 }
 
 /// A key or a value in a cell. `if_null` names a missing one.
-pub(crate) fn preview(payload: Option<&Payload>, if_null: &str) -> Markup {
+pub(crate) fn preview(payload: Option<&Payload>, if_null: &str) -> Html {
     let Some(payload) = payload else {
         return html! { span.tag { (if_null) } };
     };
@@ -206,7 +206,7 @@ impl RecordView {
     }
 
     /// Marks a record that consumers with `read_committed` don't get, or may not get.
-    pub(super) fn transaction_mark(&self) -> Markup {
+    pub(super) fn transaction_mark(&self) -> Html {
         let (level, word, explanation) = match self.transaction {
             None | Some(TransactionState::Committed) => return html! {},
             Some(TransactionState::Aborted) => (
@@ -393,7 +393,7 @@ impl Detail {
         label: &str,
         part: &str,
         payload: Option<&Payload>,
-    ) -> Markup {
+    ) -> Html {
         let Some(payload) = payload else {
             return html! {
                 section {
@@ -450,7 +450,7 @@ impl Detail {
         }
     }
 
-    fn headers(&self) -> Markup {
+    fn headers(&self) -> Html {
         let record = &self.record;
         let content = |it: &Payload| html! { (text::lossless(&it.bytes)) @if it.is_cut() { "…" } };
         html! {

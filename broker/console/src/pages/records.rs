@@ -2,7 +2,7 @@
 //! a search finds.
 
 use chronik_client::TopicMetadata;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Serialize;
 
 use super::record::{self, RecordView};
@@ -141,7 +141,7 @@ impl View for Records {
 }
 
 impl Records {
-    fn toolbar(&self, cx: &Context<'_>) -> Markup {
+    fn toolbar(&self, cx: &Context<'_>) -> Html {
         let numbers: Vec<_> = (0..self.topic.partitions)
             .map(|it| (it.to_string(), format!("Partition {it}")))
             .collect();
@@ -176,7 +176,7 @@ impl Records {
 }
 
 impl Step {
-    fn render(&self, cx: &Context<'_>, topic: &str) -> Markup {
+    fn render(&self, cx: &Context<'_>, topic: &str) -> Html {
         let columns = [
             Column::text("Time (UTC)").optional(),
             Column::number("Partition").optional(),
@@ -208,7 +208,7 @@ impl Step {
     }
 
     /// The row that stands for what an update of the live view leaves out.
-    fn gap(&self, cx: &Context<'_>, columns: usize) -> Markup {
+    fn gap(&self, cx: &Context<'_>, columns: usize) -> Html {
         let gaps: Vec<_> = self
             .skipped
             .iter()
@@ -236,7 +236,7 @@ impl Step {
         }
     }
 
-    fn notices(&self, topic: &str) -> Markup {
+    fn notices(&self, topic: &str) -> Html {
         let skipped: Vec<_> = self
             .skipped
             .iter()
@@ -288,7 +288,7 @@ impl Step {
     }
 
     /// The stylesheet shows this only while the table has no rows.
-    fn absence(&self, cx: &Context<'_>, topic: &str) -> Markup {
+    fn absence(&self, cx: &Context<'_>, topic: &str) -> Html {
         let is_narrowed = cx.params().get("partition").is_some()
             || matches!(cx.params().text("from"), "time" | "offset");
         let is_text = matches!(cx.params().text("match"), "" | "text");
@@ -336,7 +336,7 @@ impl Step {
         }
     }
 
-    fn progress(&self, cx: &Context<'_>) -> Markup {
+    fn progress(&self, cx: &Context<'_>) -> Html {
         let examined = (self.offsets - self.remaining_offsets).max(0);
         let is_search = cx.params().get("q").is_some();
         let next = self

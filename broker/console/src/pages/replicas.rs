@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use chronik_client::PartitionMetadata;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Serialize;
 
 use crate::components::table::{Column, amount, list};
@@ -69,7 +69,7 @@ impl PartitionRow {
         preferred.is_some_and(|it| self.leader != Some(*it) && self.isr.contains(it))
     }
 
-    fn replica(&self, node: i32) -> Markup {
+    fn replica(&self, node: i32) -> Html {
         let lag = self
             .followers
             .iter()
@@ -133,7 +133,7 @@ pub(super) async fn add_statuses(cx: &Context<'_>, rows: &mut [PartitionRow]) ->
     true
 }
 
-pub(super) fn legend() -> Markup {
+pub(super) fn legend() -> Html {
     html! {
         ul.legend {
             li { span.replica.leader {} "Leader" }
@@ -148,8 +148,8 @@ pub(super) fn table(
     cx: &Context<'_>,
     listing: &Listing<PartitionRow>,
     names_topics: bool,
-    if_empty: Markup,
-) -> Markup {
+    if_empty: Html,
+) -> Html {
     let nodes: BTreeSet<i32> = listing
         .rows
         .iter()

@@ -9,7 +9,7 @@ use chronik_protocol::{ErrorCode, message};
 use futures::join;
 use kafka_wire::ElectLeadersRequest;
 use kafka_wire::elect_leaders_request::TopicPartitions;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Serialize;
 
 use super::events::Timeline;
@@ -51,7 +51,7 @@ async fn all_partitions(cx: &Context<'_>) -> Result<Vec<PartitionRow>, Failure> 
     Ok(rows)
 }
 
-pub(super) fn header(cx: &Context<'_>, actions: Markup) -> Markup {
+pub(super) fn header(cx: &Context<'_>, actions: Html) -> Html {
     html! {
         (head("Replication", html! {}, actions))
         (tabs(cx, &[("Replicas", Url::new("/replication")), ("Events", Url::new("/events"))]))
@@ -128,7 +128,7 @@ impl View for Replication {
 }
 
 impl Replication {
-    fn tiles(&self) -> Markup {
+    fn tiles(&self) -> Html {
         let counts = self.cluster.partitions;
         let problem = |label, number: u32, level, meaning: &str| {
             let note = if number == 0 {
@@ -156,7 +156,7 @@ impl Replication {
         }
     }
 
-    fn nodes(&self, cx: &Context<'_>) -> Markup {
+    fn nodes(&self, cx: &Context<'_>) -> Html {
         let columns = [
             Column::text("Node"),
             Column::text("State"),
@@ -189,7 +189,7 @@ impl Replication {
         table(cx, "Nodes", &columns, rows)
     }
 
-    fn damage(&self, cx: &Context<'_>) -> Markup {
+    fn damage(&self, cx: &Context<'_>) -> Html {
         let columns = ["Partition", "Node", "Damage", "Offsets"].map(Column::text);
         let rows = html! {
             @for it in self.cluster.damage.iter().take(LISTED_DAMAGE) {
@@ -221,7 +221,7 @@ impl Replication {
         panel("Damaged replicas", aside, rows)
     }
 
-    fn reassignments(&self, cx: &Context<'_>) -> Markup {
+    fn reassignments(&self, cx: &Context<'_>) -> Html {
         let nodes = |ids: &[i32]| html! { span.list { @for id in ids { span { (id) } } } };
         let columns = ["Partition", "From nodes", "To nodes", "Catching up"].map(Column::text);
         let rows = html! {

@@ -4,7 +4,7 @@ use chronik_base::security::acl::AclOperation;
 use chronik_base::security::authorizer::Resource;
 use chronik_client::schema_registry::Version;
 use futures::{StreamExt as _, stream};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Serialize;
 
 use crate::backend::SchemaRegistry;
@@ -128,7 +128,7 @@ impl View for Schemas {
     }
 }
 
-fn list(cx: &Context<'_>, subjects: &Listing<SubjectRow>) -> Markup {
+fn list(cx: &Context<'_>, subjects: &Listing<SubjectRow>) -> Html {
     let columns = [
         Column::text("Subject"),
         Column::text("Type"),

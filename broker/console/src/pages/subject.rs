@@ -5,7 +5,7 @@ use std::time::Duration;
 use chronik_base::security::acl::AclOperation;
 use chronik_client::schema_registry::{RegistryClient, RegistryError, SubjectVersion, Version};
 use futures::join;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Serialize;
 use similar::{ChangeTag, TextDiff};
 
@@ -125,7 +125,7 @@ impl View for Subject {
 }
 
 impl Subject {
-    fn chooser(&self, cx: &Context<'_>) -> Markup {
+    fn chooser(&self, cx: &Context<'_>) -> Html {
         let select = |name, label, default, word: &str| {
             let named: Vec<_> = self
                 .versions
@@ -178,7 +178,7 @@ fn with_references(version: &SubjectVersion) -> String {
         .collect()
 }
 
-fn references(version: &SubjectVersion) -> Markup {
+fn references(version: &SubjectVersion) -> Html {
     html! {
         dl.facts.references {
             @for it in &version.schema.references {
@@ -189,11 +189,11 @@ fn references(version: &SubjectVersion) -> Markup {
     }
 }
 
-fn rest(lines: usize) -> Markup {
+fn rest(lines: usize) -> Html {
     html! { @if lines > MAX_LINES { span.muted { "… and " (count(lines - MAX_LINES, "more line")) } } }
 }
 
-fn changes(old: &str, new: &str) -> Markup {
+fn changes(old: &str, new: &str) -> Html {
     let diff = TextDiff::configure()
         .timeout(DIFF_TIMEOUT)
         .diff_lines(old, new);

@@ -4,7 +4,7 @@ use chronik_base::security::acl::AclOperation;
 use chronik_base::security::authorizer::Resource;
 use chronik_client::offsets::{OffsetSpec, list_offsets_of_led};
 use futures::{join, try_join};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Serialize;
 
 use super::groups::{self, GroupRow};
@@ -45,7 +45,7 @@ struct Producer {
 }
 
 /// The title, the buttons and the tabs that all pages of a topic have.
-pub(super) fn header(cx: &Context<'_>, topic: &TopicRow) -> Markup {
+pub(super) fn header(cx: &Context<'_>, topic: &TopicRow) -> Html {
     let name = &topic.name;
     let button = |label, emphasis, path, operation| {
         form::button(
@@ -191,7 +191,7 @@ async fn producers(cx: &Context<'_>, topic: &str) -> Result<Vec<Producer>, Failu
     Ok(producers)
 }
 
-fn producer_table(cx: &Context<'_>, producers: &[Producer]) -> Markup {
+fn producer_table(cx: &Context<'_>, producers: &[Producer]) -> Html {
     if producers.is_empty() {
         return nothing("No client has written to this topic in the last five minutes.");
     }

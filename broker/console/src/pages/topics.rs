@@ -2,7 +2,7 @@
 
 use chronik_client::TopicMetadata;
 use futures::join;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Serialize;
 
 use crate::components::chart::sparkline;
@@ -69,7 +69,7 @@ impl TopicRow {
         self
     }
 
-    pub(super) fn state(&self) -> Markup {
+    pub(super) fn state(&self) -> Html {
         match (self.offline_partitions, self.under_replicated_partitions) {
             (0, _) if self.lacks_intact_copy => state(Level::Bad, "No intact copy"),
             (0, 0) => state(Level::Good, "Healthy"),
@@ -145,7 +145,7 @@ impl View for Topics {
 }
 
 /// An ACL for a prefix may allow some names, so the button needs no particular one.
-pub(super) fn create_button(cx: &Context<'_>) -> Markup {
+pub(super) fn create_button(cx: &Context<'_>) -> Html {
     form::button(
         cx,
         "Create topic",
@@ -157,7 +157,7 @@ pub(super) fn create_button(cx: &Context<'_>) -> Markup {
 
 impl Topics {
     /// The names link to `path`.
-    fn list(&self, cx: &Context<'_>, path: &'static str) -> Markup {
+    fn list(&self, cx: &Context<'_>, path: &'static str) -> Html {
         let columns = [
             Column::text("Topic").sorted_by("name"),
             Column::text("State").sorted_by("health"),

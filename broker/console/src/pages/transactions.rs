@@ -8,7 +8,7 @@ use chronik_client::admin::{self, OPEN_STATES, OpenTransaction};
 use chronik_protocol::{StrBytes, message};
 use kafka_wire::describe_transactions_response::TransactionState;
 use kafka_wire::{DescribeTransactionsRequest, ListTransactionsRequest};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Serialize;
 
 use crate::ask_each;
@@ -28,7 +28,7 @@ const MAX_DESCRIBED: usize = 5000;
 /// A transaction that is older than this is shown as a warning: consumers notice the wait.
 const NOTABLE_AGE_MS: i64 = 60_000;
 
-fn header(cx: &Context<'_>) -> Markup {
+fn header(cx: &Context<'_>) -> Html {
     html! {
         (head(
             "Transactions",
@@ -72,7 +72,7 @@ impl Transaction {
         self.state == "Ongoing"
     }
 
-    fn blocked(&self) -> Markup {
+    fn blocked(&self) -> Html {
         html! {
             @for (topic, partitions) in &self.partitions {
                 (topic_partitions(topic, partitions))

@@ -4,7 +4,7 @@ use chronik_base::security::acl::AclOperation;
 use chronik_base::security::authorizer::Resource;
 use chronik_base::security::scram::{ITERATIONS, ScramMechanism};
 use chronik_client::admin;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Serialize;
 
 use crate::components::form::{self, Emphasis, Field, Form};
@@ -20,7 +20,7 @@ pub(super) const ALTER_CLUSTER: [(AclOperation, Resource<'_>); 1] =
     [(AclOperation::Alter, Resource::Cluster)];
 
 /// The title and the tabs of the section Access.
-pub(super) fn header(cx: &Context<'_>, action: Markup) -> Markup {
+pub(super) fn header(cx: &Context<'_>, action: Html) -> Html {
     let views = [
         ("Users", "/users"),
         ("ACLs", "/acls"),
@@ -119,8 +119,7 @@ async fn credentials(cx: &Context<'_>, user: &str) -> Result<Vec<(ScramMechanism
     let mut users = admin::list_users(&cx.viewer.client).await?.into_iter();
     Ok(users
         .find(|it| it.name == user)
-        .map(|it| it.credentials)
-        .unwrap_or_default())
+        .map_or_default(|it| it.credentials))
 }
 
 fn no_user(user: &str) -> Failure {

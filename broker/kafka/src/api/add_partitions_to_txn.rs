@@ -132,7 +132,7 @@ fn find_partitions(
     transaction: &AddPartitionsToTxnTransaction,
 ) -> Vec<Result<TopicPartition, ErrorCode>> {
     // From `BROKER_VERSION` on, the right on the cluster stands for all others.
-    let access = Some(context.access()).filter(|_| context.version < BROKER_VERSION);
+    let access = (context.version < BROKER_VERSION).then(|| context.access());
     let id = &transaction.transactional_id;
     let allowed = access.map_or(Ok(()), |it| {
         it.authorize_transactional_id(AclOperation::Write, id)

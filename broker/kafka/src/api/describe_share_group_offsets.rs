@@ -77,7 +77,7 @@ async fn describe(
         let indexes = topic.partitions.iter().filter(|index| seen.insert(**index));
         let partitions = indexes.map(|&partition_index| {
             let id = existing_partition(&image, &topic.topic_name, partition_index);
-            let offset = id.map(|id| offsets[&id]).unwrap_or_default();
+            let offset = id.map_or_default(|id| offsets[&id]);
             message!(ResponsePartition {
                 partition_index,
                 start_offset: offset.start_offset.map_or(-1, Offset::get),

@@ -67,7 +67,7 @@ impl SaslAcceptor {
     /// Keeps the keys that sign tokens up to date. Must run for as long as the listener does.
     pub(super) async fn refresh_keys(&self) -> Infallible {
         let Some(config) = &self.config.jwks else {
-            return std::future::pending().await;
+            std::future::pending::<Infallible>().await;
         };
         let download = || async {
             let keys = jwks::download(&config.endpoint).await;

@@ -224,10 +224,10 @@ fn replace_empty_list(
     is_flexible: bool,
     fields_after: usize,
     count: usize,
-) -> SmallVec<[u8; 8]> {
+) -> SmallVec<u8, 8> {
     let (length_bytes, tag_bytes) = if is_flexible { (1, 1) } else { (4, 0) };
     let list_end = encoded.len() - tag_bytes - fields_after;
-    let rest = SmallVec::from_slice(&encoded[list_end..]);
+    let rest = SmallVec::from(&encoded[list_end..]);
     encoded.truncate(list_end - length_bytes);
     if is_flexible {
         put_uvarint(encoded, count as u32 + 1);

@@ -96,7 +96,7 @@ impl OffloadPool {
             let permit = permit.expect("the semaphore is never closed");
             let take_one = |surplus: usize| surplus.checked_sub(1);
             let surplus = &self.surplus;
-            match surplus.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_one) {
+            match surplus.try_update(Ordering::Relaxed, Ordering::Relaxed, take_one) {
                 Ok(_) => permit.forget(),
                 Err(_) => return permit,
             }

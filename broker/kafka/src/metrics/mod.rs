@@ -224,7 +224,7 @@ impl ListenerMetrics {
     /// The use of the memory for normal requests, and of that for large ones.
     pub fn request_memory(&self) -> [PoolUsage; 2] {
         let usage = self.request_memory.get();
-        usage.map(|usage| usage()).unwrap_or_default()
+        usage.map_or_default(|usage| usage())
     }
 
     pub fn set_certificate_expiry(&self, listener: &str, unix_seconds: i64) {

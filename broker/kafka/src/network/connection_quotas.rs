@@ -136,7 +136,7 @@ impl ConnectionQuotas {
             }
             if images.changed().await.is_err() {
                 // The metadata plane has stopped, so there are no more changes.
-                return std::future::pending().await;
+                std::future::pending::<Infallible>().await;
             }
         }
     }

@@ -143,7 +143,7 @@ impl Handshake {
     /// Keeps the listener's certificates, and the keys that sign tokens, up to date.
     pub(crate) async fn reload_on_change(&self, metrics: &ListenerMetrics) -> Infallible {
         let Some(sasl) = self.sasl_acceptor() else {
-            return self.reload_certificates(metrics).await;
+            self.reload_certificates(metrics).await;
         };
         tokio::select! {
             never = self.reload_certificates(metrics) => never,
@@ -153,7 +153,7 @@ impl Handshake {
 
     async fn reload_certificates(&self, metrics: &ListenerMetrics) -> Infallible {
         let Some(Tls { acceptor, .. }) = &self.tls else {
-            return std::future::pending().await;
+            std::future::pending::<Infallible>().await;
         };
         let report_expiry = async {
             loop {

@@ -27,7 +27,7 @@ pub(super) async fn follow_settings(
         }
         if images.changed().await.is_err() {
             // The metadata plane has stopped, so there are no more changes.
-            return std::future::pending().await;
+            std::future::pending::<Infallible>().await;
         }
     }
 }

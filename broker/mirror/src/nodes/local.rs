@@ -62,7 +62,7 @@ impl MirrorPeerService {
             report.source_end = status.source_end.map(Offset::get);
             report.lag_records = status.lag_records;
             report.lag_ms = status.lag.map(|it| it.as_millis() as u64);
-            report.error = status.error.map(line).unwrap_or_default();
+            report.error = status.error.map_or_default(line);
         }
         Some(report)
     }
@@ -155,11 +155,7 @@ impl MirrorPeers for MirrorPeerService {
                 } else {
                     Vec::new()
                 },
-                group_error: self
-                    .groups
-                    .error(&mirror.name)
-                    .map(line)
-                    .unwrap_or_default(),
+                group_error: self.groups.error(&mirror.name).map_or_default(line),
                 controller: self.reports.of(&mirror.name),
             });
         Ok(Response::new(NodeReport {

@@ -34,9 +34,9 @@ pub struct ProduceRequest {
     /// How long to wait for the replicas. Not validated.
     pub timeout_ms: i32,
     /// Each topic with the number of its partitions.
-    pub topics: SmallVec<[(TopicRef, usize); 1]>,
+    pub topics: SmallVec<(TopicRef, usize), 1>,
     /// The partitions of all topics, in order.
-    pub partitions: SmallVec<[PartitionRecords; 1]>,
+    pub partitions: SmallVec<PartitionRecords, 1>,
 }
 
 /// The records for one partition.

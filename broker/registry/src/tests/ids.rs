@@ -9,7 +9,7 @@ use chronik_base::testing::short_or_long;
 use chronik_coordinator::runtime::RawRecord;
 use futures::future::join_all;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde_json::json;
 
 use super::{Leader, avro, record};

@@ -26,7 +26,7 @@ pub enum NotOwner {
     ReadOnly,
     #[error(
         "{store} is in use by another cluster{}; give this one a prefix of its own in chronik.remote.url, or, to replace that cluster, start with empty data directories and chronik.restore.backup=latest",
-        cluster_id.as_ref().map(|id| format!(", whose id is {}", escape(id))).unwrap_or_default()
+        cluster_id.as_ref().map_or_default(|id| format!(", whose id is {}", escape(id)))
     )]
     PrefixInUse {
         store: String,

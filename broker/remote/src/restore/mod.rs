@@ -116,7 +116,7 @@ pub enum RestoreError {
     AnotherRestore(String),
     #[error(
         "{store} is in use by a cluster that still runs{}; for a drill, {LEAVE_IT}; to replace that cluster, stop it, or set chronik.restore.take.over=true",
-        owner.as_ref().map(|id| format!(", whose id is {}", escape(id))).unwrap_or_default()
+        owner.as_ref().map_or_default(|id| format!(", whose id is {}", escape(id)))
     )]
     InUse {
         store: String,

@@ -9,7 +9,7 @@ use chronik_core::metadata::testing::node;
 use chronik_core::metadata::{Command, MetadataPlane as _, Move, RemoteLog, Timeline};
 use chronik_core::stream::ReadRequest;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::*;
 use crate::keys;

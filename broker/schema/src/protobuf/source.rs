@@ -107,10 +107,8 @@ impl Source {
 }
 
 fn from_library(error: &dyn std::error::Error, line: Option<usize>) -> Error {
-    let place = line
-        .map(|line| format!("line {line}: "))
-        .unwrap_or_default();
-    let detail = error.source().map(|e| format!(": {e}")).unwrap_or_default();
+    let place = line.map_or_default(|line| format!("line {line}: "));
+    let detail = error.source().map_or_default(|e| format!(": {e}"));
     Error::invalid(shorten(&format!("{place}{error}{detail}"), 1000))
 }
 

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// Two dice of one seed give the same numbers, except that the second sometimes gives another.
 pub(super) struct Dice {

@@ -78,16 +78,8 @@ pub fn nodes(
                 port: node.port,
             }
             .to_string(),
-            wal_address: node
-                .wal
-                .as_ref()
-                .map(ToString::to_string)
-                .unwrap_or_default(),
-            grpc_address: node
-                .grpc
-                .as_ref()
-                .map(ToString::to_string)
-                .unwrap_or_default(),
+            wal_address: node.wal.as_ref().map_or_default(ToString::to_string),
+            grpc_address: node.grpc.as_ref().map_or_default(ToString::to_string),
             rack: node.rack.clone(),
             version: node.version.clone(),
             fenced: node.fenced,

@@ -66,7 +66,7 @@ impl AdminService {
         };
         proto::NodeUploads {
             node: self.options.node.get(),
-            url: config.map(|it| it.store.url.clone()).unwrap_or_default(),
+            url: config.map_or_default(|it| it.store.url.clone()),
             pending_bytes: storage.map_or(0, |it| it.remote.uploader.stats().pending_bytes),
             health: health.into(),
             message,
@@ -119,7 +119,7 @@ fn describe(
     let restored_from = image.timeline_claim().and_then(|it| it.restored_from);
     let recovering = image.partitions().filter(|(_, it)| it.recovery.is_some());
     proto::ObjectStorage {
-        url: config.map(|it| it.store.url.clone()).unwrap_or_default(),
+        url: config.map_or_default(|it| it.store.url.clone()),
         health: health.into(),
         message,
         backup_enabled: config.is_some_and(|it| it.backup.is_enabled),

@@ -155,10 +155,9 @@ fn fill_results(
     let result = |(planned, outcome): (&Move, Result<(), Refused>)| PartitionResult {
         topic: image
             .topic_by_id(planned.partition.topic)
-            .map(|topic| topic.name.to_string())
-            .unwrap_or_default(),
+            .map_or_default(|topic| topic.name.to_string()),
         partition: planned.partition.partition.get(),
-        error: outcome.err().map(|why| why.to_string()).unwrap_or_default(),
+        error: outcome.err().map_or_default(|why| why.to_string()),
     };
     moves.iter().zip(outcomes).map(result).collect()
 }

@@ -33,7 +33,7 @@ pub fn plan_replicas(
     replication_factor: Option<usize>,
 ) -> Result<Vec<Vec<i32>>, TooFewNodes> {
     let candidate = |node: i32| candidates.iter().find(|candidate| candidate.node == node);
-    let standing = |node: i32| candidate(node).map(|it| it.standing).unwrap_or_default();
+    let standing = |node: i32| candidate(node).map_or_default(|it| it.standing);
     let racks = Racks::new(
         candidates
             .iter()

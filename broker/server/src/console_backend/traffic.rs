@@ -124,10 +124,7 @@ impl TrafficSampler {
     }
 
     pub(super) fn of_topic(&self, topic: &str) -> Traffic {
-        self.topics
-            .get(topic)
-            .map(|it| self.rates(it))
-            .unwrap_or_default()
+        self.topics.get(topic).map_or_default(|it| self.rates(it))
     }
 
     pub(super) fn of_node(&self) -> Traffic {

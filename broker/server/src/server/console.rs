@@ -35,11 +35,7 @@ pub(super) fn serve(
     tasks: &mut TaskGroup,
 ) -> Result<(), NodeError> {
     port.handshake.attach(broker, metrics);
-    let prefix = config
-        .url
-        .as_ref()
-        .map(|url| url.prefix.clone())
-        .unwrap_or_default();
+    let prefix = config.url.as_ref().map_or_default(|url| url.prefix.clone());
     if is_own_path(&prefix) {
         tracing::warn!(
             prefix,

@@ -208,8 +208,7 @@ impl Gate {
             target: head
                 .uri
                 .path_and_query()
-                .map(ToString::to_string)
-                .unwrap_or_default(),
+                .map_or_default(ToString::to_string),
             body: body.map_err(|_| too_large())?,
             // Python's client sends only the second header with a GET.
             accepts_new_fields: text(headers, "confluent-accept-unknown-properties")

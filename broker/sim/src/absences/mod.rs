@@ -15,7 +15,7 @@ use std::time::Duration;
 use chronik_base::ids::{NodeId, TopicPartition};
 use chronik_core::metadata::{Command, ConfigResource};
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;

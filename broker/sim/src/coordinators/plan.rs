@@ -2,7 +2,7 @@
 //! short timeouts and dense faults, so that many seeds are cheap.
 
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::client::CoordinatorType;
 use super::share::ShareGroupPlan;

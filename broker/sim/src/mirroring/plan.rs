@@ -6,7 +6,7 @@ use std::time::Duration;
 use chronik_base::io::backoff::Backoff;
 use chronik_mirror::MirrorOptions;
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::faults::MirrorFault;
 use super::site::Side;

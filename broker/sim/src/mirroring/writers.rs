@@ -345,7 +345,7 @@ impl Writer {
             let key = Bytes::from((elapsed_ms / 1_000 + run.below(2) as i64).to_string());
             self.records += 1;
             let value = Bytes::from(format!("{}.{}", self.name, self.records));
-            let value = Some(value).filter(|_| !(has_tombstones && run.chance(15)));
+            let value = (!(has_tombstones && run.chance(15))).then_some(value);
             let timestamp_ms = START_MS + elapsed_ms - std::mem::take(&mut self.backdates_ms);
             batch = batch.record(timestamp_ms, Some(&key), value.as_deref());
             records.push((key, value.unwrap_or_default()));

@@ -16,7 +16,7 @@ use std::time::Duration;
 use chronik_base::io::net::{Connection, Listener, Network, NetworkFuture};
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 

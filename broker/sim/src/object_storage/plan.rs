@@ -6,7 +6,7 @@ use std::time::Duration;
 use chronik_remote::RemoteOptions;
 use chronik_remote::store::StoreOptions;
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::faults::StoreFault;
 use crate::scenario::{CleanupPolicy, Fault, Scenario, TopicPlan, one_of};

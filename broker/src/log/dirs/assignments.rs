@@ -132,7 +132,7 @@ impl Assignments {
 
     pub(super) fn path_of(&self, directory: Uuid) -> PathBuf {
         let known = self.directories.iter().find(|(id, _)| *id == directory);
-        known.map(|(_, path)| path.into()).unwrap_or_default()
+        known.map_or_default(|(_, path)| path.into())
     }
 
     /// Puts these directories first, and forgets those of the others that have no replica.

@@ -172,7 +172,7 @@ mod tests {
         let (disk, path) = (SimDisk::new(), Path::new("/node.json"));
         let sealed = CheckedJson::seal(br#"{"id": "a"}"#);
         CheckedJson::write(&disk, path, &sealed).expect("no faults");
-        for letter in [b'a', b'k'] {
+        for letter in *b"ak" {
             let at = sealed.iter().position(|it| *it == letter).expect("there");
             let flip = Damage::FlipBit(at as u64 * 8 + 1);
             disk.damage(path, &flip).expect("it exists");

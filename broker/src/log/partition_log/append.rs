@@ -285,7 +285,7 @@ fn append_size(batches: &[ValidBatch], log_end: Offset) -> AppendSize {
 }
 
 /// One buffer for the WAL. A single batch is not copied.
-fn concatenate(mut batches: SmallVec<[ValidBatch; 1]>) -> Bytes {
+fn concatenate(mut batches: SmallVec<ValidBatch, 1>) -> Bytes {
     if batches.len() == 1 {
         let only = batches.pop().expect("the length is 1");
         return only.bytes.freeze();

@@ -60,7 +60,7 @@ struct ProducerStateEntry {
     /// When `expire` first found the producer idle, ms of the monotonic clock. Negative if that was
     /// before the start of the node. Reset by an append.
     idle_since: Option<i64>,
-    batches: SmallVec<[BatchMetadata; BATCHES_PER_PRODUCER]>,
+    batches: SmallVec<BatchMetadata, BATCHES_PER_PRODUCER>,
     failovers: FailoverBatches,
 }
 

@@ -96,9 +96,7 @@ pub(super) fn recover(
                 }
             },
             segments: Vec::new(),
-            epochs: checkpoint
-                .map(|checkpoint| checkpoint.epochs.clone())
-                .unwrap_or_default(),
+            epochs: checkpoint.map_or_default(|checkpoint| checkpoint.epochs.clone()),
             newest_epoch: -1,
             last_batch: None,
             producers: ProducerStateManager::default(),

@@ -322,7 +322,9 @@ fn encode_page(page: u32, entries: &[IndexEntry], into: &mut Vec<u8>) {
     let bytes = &mut into[start..];
     bytes[4..8].copy_from_slice(&(entries.len() as u32).to_le_bytes());
     for (slot, entry) in bytes[PAGE_HEADER_BYTES..]
-        .chunks_exact_mut(ENTRY_BYTES)
+        .as_chunks_mut::<ENTRY_BYTES>()
+        .0
+        .iter_mut()
         .zip(entries)
     {
         slot.copy_from_slice(&entry.encode());

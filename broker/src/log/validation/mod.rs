@@ -67,7 +67,7 @@ pub struct ValidBatch {
 /// Batches that are ready to be appended.
 #[derive(Debug)]
 pub struct ValidBatches {
-    pub batches: SmallVec<[ValidBatch; 1]>,
+    pub batches: SmallVec<ValidBatch, 1>,
     /// The timestamp that `message.timestamp.type=LogAppendTime` gave to the records, ms.
     pub log_append_time_ms: Option<i64>,
 }
@@ -107,7 +107,7 @@ fn validate_batches(
     rules: &ValidationRules<'_>,
 ) -> Result<ValidBatches, CheckError> {
     let sizes = batch_sizes(&records, rules)?;
-    let mut batches = SmallVec::<[ValidBatch; 1]>::new();
+    let mut batches = SmallVec::<ValidBatch, 1>::new();
     let mut rest = records;
     let last = sizes.len() - 1;
     for (index, size) in sizes.into_iter().enumerate() {
@@ -145,7 +145,7 @@ const MIN_OLD_LENGTH: i32 = 14;
 fn batch_sizes(
     records: &[u8],
     rules: &ValidationRules<'_>,
-) -> Result<SmallVec<[usize; 1]>, AppendError> {
+) -> Result<SmallVec<usize, 1>, AppendError> {
     let mut sizes = SmallVec::new();
     let mut left = records;
     while left.len() >= BYTES_TO_MAGIC {

@@ -59,9 +59,9 @@ struct ModelNode {
 #[derive(Debug, Clone)]
 struct ModelPartition {
     /// The leader is first.
-    replicas: SmallVec<[usize; 4]>,
+    replicas: SmallVec<usize, 4>,
     /// The same before the first step.
-    original: SmallVec<[usize; 4]>,
+    original: SmallVec<usize, 4>,
     /// Whether it stays as it is: its preferred leader takes no part, or a detour has just moved it.
     is_pinned: bool,
     /// What each replica uses, and what the leader uses in addition.
@@ -72,7 +72,7 @@ struct ModelPartition {
 impl ModelPartition {
     /// A partition counts as led by its preferred leader, because the controller will elect that.
     fn new(load: &PartitionLoad, positions: &BTreeMap<NodeId, usize>, nodes: &[ModelNode]) -> Self {
-        let mut replicas: SmallVec<[usize; 4]> =
+        let mut replicas: SmallVec<usize, 4> =
             load.replicas.iter().map(|node| positions[node]).collect();
         let is_pinned = !nodes[replicas[0]].takes_part;
         if is_pinned {
@@ -321,7 +321,7 @@ impl<'a> Model<'a> {
 
     /// The allowed steps that take a partition to a rack that it lacks, for each replica that it can
     /// spare to the lowest nodes of the ranks.
-    pub(super) fn repairs(&self, index: usize) -> SmallVec<[Step; 9]> {
+    pub(super) fn repairs(&self, index: usize) -> SmallVec<Step, 9> {
         let partition = &self.partitions[index];
         let replicas = partition.replicas.as_slice();
         let mut steps = SmallVec::new();
@@ -351,13 +351,13 @@ impl<'a> Model<'a> {
 
     /// The allowed steps of a replica that are worth evaluating. Their number does not depend on that
     /// of the nodes.
-    pub(super) fn steps(&self, kind: StepKind, index: usize, from: usize) -> SmallVec<[Step; 9]> {
+    pub(super) fn steps(&self, kind: StepKind, index: usize, from: usize) -> SmallVec<Step, 9> {
         let step = |to: &usize| self.step(kind, index, from, *to);
         let replicas = &self.partitions[index].replicas;
         if kind == StepKind::Leadership {
             return replicas.iter().filter_map(step).collect();
         }
-        let mut steps: SmallVec<[Step; 9]> = SmallVec::new();
+        let mut steps: SmallVec<Step, 9> = SmallVec::new();
         for (rank, count) in self.ranks.iter().zip(DESTINATIONS) {
             for step in rank.iter().filter_map(step).take(count) {
                 if steps.iter().all(|other| other.to != step.to) {

@@ -134,8 +134,7 @@ impl State {
             .image
             .configs
             .get(&resource)
-            .map(|before| BTreeMap::clone(before))
-            .unwrap_or_default();
+            .map_or_default(|before| BTreeMap::clone(before));
         let minimum_changes = changes.iter().any(|(name, _)| name == MIN_INSYNC_REPLICAS);
         for (name, value) in changes {
             match value {

@@ -50,7 +50,7 @@ fn alter_partition(image: &Image, choice: Choice) -> AlterPartition {
     let id = partition_id(topic, partition);
     let is = image.partition(&id);
     let leader = is.and_then(|is| is.leader).unwrap_or(NodeId::new(0));
-    let all = is.map(|is| is.replicas.clone()).unwrap_or_default();
+    let all = is.map_or_default(|is| is.replicas.clone());
     let chosen =
         |(at, node): (usize, NodeId)| (node == leader || members >> at & 1 == 1).then_some(node);
     AlterPartition {

@@ -233,10 +233,7 @@ impl Partition {
 
             fn fails_below_minimum(&self) -> bool {
                 #[cfg(any(test, feature = "testing"))]
-                if is_planted(PlantedBug::AcceptedRecordForgotten) {
-                    return true;
-                }
-                false
+                is_planted(PlantedBug::AcceptedRecordForgotten)
             }
         }
 

@@ -58,7 +58,7 @@ impl<'a> ImageChanges<'a> {
             let is_relied_on =
                 registration.is_eligible(node) || registration.last_leader == Some(node);
             let topic = self.image.topic_by_id(id.topic).filter(|_| is_relied_on)?;
-            Some(Arc::clone(&topic.name)).filter(|_| self.hosts(registration))
+            self.hosts(registration).then(|| Arc::clone(&topic.name))
         })?;
         self.update_topics(self.image.topics().map(|it| (&**it, None)).collect())?;
         logs.finish_start();

@@ -5,7 +5,7 @@ use std::io::IoSlice;
 
 use chronik_base::io::disk::sim::Damage;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::wal::check_journal;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use chronik_base::io::disk::sim::Operation;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::sync::watch;
 
 use super::*;

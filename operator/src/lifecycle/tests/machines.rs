@@ -104,7 +104,7 @@ fn each_guard_keeps_the_volume_and_is_named() {
         ("take over 1 partition (single:0)", |it| take_offline(it, 2)),
         ("only intact copy", |it| it.metadata_mut().damaged = 1),
         ("are away (nodes 2, 4)", |it| {
-            strand(it, 4, MachineState::Gone)
+            strand(it, 4, MachineState::Gone);
         }),
     ];
     for (cause, change) in lasting {
@@ -115,7 +115,7 @@ fn each_guard_keeps_the_volume_and_is_named() {
     }
     let passing: [(&str, Change); 6] = [
         ("a minute to return", |it| {
-            strand(it, 2, MachineState::Missing)
+            strand(it, 2, MachineState::Missing);
         }),
         ("removed pod c-main-2", |it| it.pod_mut(2).running = true),
         ("the brokers confirm", |it| it.member_mut(2).fenced = false),

@@ -55,5 +55,5 @@ pub(crate) fn add_spread_repair(
         return;
     }
     let due = memory.spread_repair.as_ref().filter(|it| it.is_due(now));
-    state.balancing.spread_over = due.map(|it| it.placement.nodes()).unwrap_or_default();
+    state.balancing.spread_over = due.map_or_default(|it| it.placement.nodes());
 }

@@ -193,7 +193,7 @@ impl AccessReconciler {
         check_ownership(&name, ownership)?;
         let former = object.data["status"]["listener"].as_str();
         let connection = read_connection(&self.context, &access, user, former).await?;
-        let current = own.map(secret::intact_entries).unwrap_or_default();
+        let current = own.map_or_default(secret::intact_entries);
         let listener = connection.listener.name.clone();
         let entries = connection.entries(&current).map_err(ReconcileError::from)?;
         if let Some(mut patch) = secret::patch(own.unwrap_or(&Secret::default()), &access, &entries)

@@ -75,7 +75,7 @@ impl MirrorCalls<'_> {
         let mut client = self.brokers.mirrors_client();
         let call = expecting(is_not_found, client.delete_mirror(request));
         let deleted = self.brokers.write(WHAT, call).await?;
-        Ok(deleted.map(|it| it.read_only_topics).unwrap_or_default())
+        Ok(deleted.map_or_default(|it| it.read_only_topics))
     }
 
     pub(super) async fn set_paused(&self, is_paused: bool) -> Result<(), Outcome> {

@@ -115,7 +115,7 @@ impl<'a> UserSecrets<'a> {
             return Ok((password.ok_or_else(|| missing(message))?, None));
         }
         let own = self.read_own(user).await?;
-        let own = own.as_ref().map(secret::entries).unwrap_or_default();
+        let own = own.as_ref().map_or_default(secret::entries);
         let advice = format!("Allow it with `kubectl label secret {name} {label}=true`.");
         let Some(copied) = password.filter(|it| read_password(&own, PASSWORD) == Some(it.as_str()))
         else {

@@ -273,7 +273,7 @@ impl ObservedObjects {
     /// The claim templates of a pool's StatefulSet, by name. Empty if there is no StatefulSet.
     pub(crate) fn claim_templates(&self, pool: &str) -> BTreeMap<String, ClaimTemplate> {
         let set = self.stateful_sets.get(pool);
-        set.map(volumes::claim_templates).unwrap_or_default()
+        set.map_or_default(volumes::claim_templates)
     }
 }
 

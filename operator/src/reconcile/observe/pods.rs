@@ -102,9 +102,7 @@ fn start_error(pod: &Pod) -> Option<String> {
         let message = terminated
             .and_then(|it| it.message.clone())
             .or_else(|| waiting.message.clone());
-        let exit_code = terminated
-            .map(|it| format!(" (exit code {})", it.exit_code))
-            .unwrap_or_default();
+        let exit_code = terminated.map_or_default(|it| format!(" (exit code {})", it.exit_code));
         Some(format!(
             "{reason}{exit_code}: {}",
             message.unwrap_or_default().trim()

@@ -102,7 +102,7 @@ fn load_condition(results: &ReconcileResults) -> NewCondition {
             "Moving partitions: {} of {} moves are done.{}",
             running.moves_done,
             running.moves_total,
-            hold.map(|it| format!(" {it}")).unwrap_or_default()
+            hold.map_or_default(|it| format!(" {it}"))
         );
         return NewCondition::new(BALANCED, false, "Rebalancing", message);
     }

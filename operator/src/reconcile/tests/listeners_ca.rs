@@ -31,6 +31,7 @@ fn assert_trusted(server: &ApiServer) {
     };
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(parse(&secret_data(server, TRUST)["ca.crt"]));
+    #[expect(deprecated, reason = "the operator shares the broker's choice of ring")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build();
     let chain = parse(&secret_data(server, "events-listeners")["kafka.crt"]);

@@ -12,7 +12,6 @@ use chronik_base::io::net::real::RealNetwork;
 use chronik_base::io::net::{Connection, Listener, Network, NetworkFuture};
 use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::version::TLS13;
@@ -31,11 +30,13 @@ impl ProbeNetwork {
         if plaintext {
             return Ok(Self { tls: None });
         }
-        let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-            .with_protocol_versions(&[&TLS13])
-            .map_err(|why| why.to_string())?
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate));
+        let config = ClientConfig::builder_with_provider(Arc::new(
+            chronik_base::io::net::tls::crypto_provider(),
+        ))
+        .with_protocol_versions(&[&TLS13])
+        .map_err(|why| why.to_string())?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate));
         let mut config = match tls_dir {
             None => config.with_no_client_auth(),
             Some(dir) => {
@@ -117,7 +118,7 @@ impl ServerCertVerifier for AcceptAnyCertificate {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        ring::default_provider()
+        chronik_base::io::net::tls::crypto_provider()
             .signature_verification_algorithms
             .supported_schemes()
     }

@@ -183,12 +183,13 @@ fn served_certificate(address: &str, authority: &str) -> CertificateDer<'static>
     let mut roots = RootCertStore::empty();
     let trusted = CertificateDer::from_pem_slice(authority.as_bytes());
     roots.add(trusted.expect("PEM")).expect("a CA");
-    let config =
-        ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .expect("the provider supports them")
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+    let config = ClientConfig::builder_with_provider(Arc::new(
+        chronik_base::io::net::tls::crypto_provider(),
+    ))
+    .with_safe_default_protocol_versions()
+    .expect("the provider supports them")
+    .with_root_certificates(roots)
+    .with_no_client_auth();
     let (host, _) = address.rsplit_once(':').expect("a host and a port");
     let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).expect("a host");
     let mut tls = ClientConnection::new(Arc::new(config), name).expect("a client");

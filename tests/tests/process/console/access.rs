@@ -125,7 +125,12 @@ fn a_listener_that_requires_certificates_makes_the_console_require_them() {
         roots
             .add(CertificateDer::from_pem_file(files.path("ca.crt")).unwrap())
             .unwrap();
-        let config = ClientConfig::builder().with_root_certificates(roots);
+        let config = ClientConfig::builder_with_provider(
+            chronik_base::io::net::tls::crypto_provider().into(),
+        )
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots);
         let config = if has_certificate {
             let certificate = CertificateDer::from_pem_file(files.path("client/tls.crt")).unwrap();
             let key = PrivateKeyDer::from_pem_file(files.path("client/tls.key")).unwrap();

@@ -18,7 +18,7 @@ use crate::offsets::TopicPartition;
 type Offsets = BTreeMap<TopicPartition, i64>;
 
 /// Spreadsheets separate fields with semicolons in some countries, and with tabs in copied text.
-const DELIMITERS: [u8; 4] = [b',', b';', b'\t', b'|'];
+const DELIMITERS: [u8; 4] = *b",;\t|";
 const ROW_SYNTAX: &str = "TOPIC,PARTITION,OFFSET or GROUP,TOPIC,PARTITION,OFFSET";
 
 /// Why a file can't be used.

@@ -39,8 +39,7 @@ impl ClassicGroup {
             client_host: member.client_host.clone(),
             metadata: protocol
                 .as_deref()
-                .map(|name| member.metadata(name))
-                .unwrap_or_default(),
+                .map_or_default(|name| member.metadata(name)),
             assignment: member.assignment.clone(),
         });
         GroupDescription {

@@ -64,8 +64,7 @@ impl ClassicGroupMember {
         self.protocols
             .iter()
             .find(|(name, _)| **name == *protocol)
-            .map(|(_, bytes)| bytes.clone())
-            .unwrap_or_default()
+            .map_or_default(|(_, bytes)| bytes.clone())
     }
 
     pub(crate) fn supports_protocol(&self, protocol: &str) -> bool {

@@ -44,7 +44,7 @@ impl ClassicGroup {
             state_timestamp_ms: record.state_timestamp_ms,
             generation: record.generation,
             protocol_type,
-            protocol: Some(protocol).filter(|_| state == ClassicGroupState::Stable),
+            protocol: (state == ClassicGroupState::Stable).then_some(protocol),
             leader: record.leader,
             members,
             static_members,

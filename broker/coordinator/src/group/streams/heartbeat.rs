@@ -131,7 +131,7 @@ impl StreamsGroup {
     ) -> Result<(), GroupError> {
         let id = &request.member_id;
         let old = self.members.get(replaced.unwrap_or(id));
-        let metadata = request.update(old.map(|it| it.metadata.clone()).unwrap_or_default());
+        let metadata = request.update(old.map_or_default(|it| it.metadata.clone()));
         if !self.fits(cx, Record::Member(id.clone(), Some(metadata)), 0) {
             return Err(too_large(ErrorCode::InvalidRequest, "member's metadata"));
         }

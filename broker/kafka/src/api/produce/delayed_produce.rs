@@ -31,7 +31,7 @@ pub(super) enum AckStatus {
 pub(super) struct AckCountdown {
     /// The number of pending acknowledgements, plus one while records are being appended.
     remaining: AtomicU32,
-    statuses: Mutex<SmallVec<[AckStatus; 2]>>,
+    statuses: Mutex<SmallVec<AckStatus, 2>>,
     waker: AtomicWaker,
 }
 
@@ -65,7 +65,7 @@ impl AckCountdown {
     }
 
     /// Takes the status of each append. Later acknowledgements are ignored.
-    fn take_statuses(&self) -> SmallVec<[AckStatus; 2]> {
+    fn take_statuses(&self) -> SmallVec<AckStatus, 2> {
         std::mem::take(&mut *self.statuses.lock())
     }
 }
@@ -83,8 +83,8 @@ impl AckWaiter for AckCountdown {
 pub(super) struct AppendedRequest {
     pub(super) context: RequestContext,
     /// Each topic with the number of its partitions.
-    pub(super) topics: SmallVec<[(TopicRef, usize); 1]>,
-    pub(super) outcomes: SmallVec<[PartitionOutcome; 1]>,
+    pub(super) topics: SmallVec<(TopicRef, usize), 1>,
+    pub(super) outcomes: SmallVec<PartitionOutcome, 1>,
     pub(super) acks: Arc<AckCountdown>,
     /// The batches for mirror partitions that have no result yet.
     pub(super) forwards: Vec<PendingForward>,

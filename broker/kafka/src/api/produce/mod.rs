@@ -111,16 +111,16 @@ struct RequestAppender {
     /// An error that applies to all partitions.
     request_error: Option<ErrorCode>,
     /// Each topic with the number of its partitions.
-    topics: SmallVec<[(TopicRef, usize); 1]>,
-    partitions: smallvec::IntoIter<[PartitionRecords; 1]>,
+    topics: SmallVec<(TopicRef, usize), 1>,
+    partitions: smallvec::IntoIter<PartitionRecords, 1>,
     /// The index of the current topic, and the number of its remaining partitions.
     topic: (usize, usize),
     /// Partitions that were checked in advance, because the request has a transactional id.
     checked: VecDeque<Result<PartitionBatch, PartitionResponse>>,
-    outcomes: SmallVec<[PartitionOutcome; 1]>,
+    outcomes: SmallVec<PartitionOutcome, 1>,
     countdown: Arc<AckCountdown>,
     forwards: Vec<PendingForward>,
-    ordered: SmallVec<[OrderedBatch; 1]>,
+    ordered: SmallVec<OrderedBatch, 1>,
     turn: Turn,
     /// A second reference to the request, which makes the log copy each batch. Without it, the last
     /// batch would keep the whole request in memory. `None` if one batch is nearly all of the request.

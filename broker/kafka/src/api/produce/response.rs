@@ -35,7 +35,7 @@ pub(super) enum PartitionOutcome {
 /// connection.
 pub(super) fn build_response(
     request: AppendedRequest,
-    statuses: SmallVec<[AckStatus; 2]>,
+    statuses: SmallVec<AckStatus, 2>,
 ) -> ApiResponse {
     if request.timeout.is_none() {
         let failed = request
@@ -49,7 +49,7 @@ pub(super) fn build_response(
         };
     }
     let mut statuses = statuses.into_iter();
-    let mut partitions: SmallVec<[PartitionResponse; 1]> = request
+    let mut partitions: SmallVec<PartitionResponse, 1> = request
         .outcomes
         .into_iter()
         .map(|outcome| match outcome {

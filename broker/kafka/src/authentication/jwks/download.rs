@@ -238,7 +238,7 @@ mod tests {
             (other_host.sign(&params("127.0.0.1")), &other_host, false),
         ] {
             let key = pem::private_key(key.as_bytes()).unwrap();
-            let provider = Arc::new(rustls::crypto::ring::default_provider());
+            let provider = Arc::new(chronik_base::io::net::tls::crypto_provider());
             let server = ServerConfig::builder_with_provider(provider)
                 .with_safe_default_protocol_versions()
                 .unwrap()

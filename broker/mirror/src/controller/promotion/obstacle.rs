@@ -70,8 +70,7 @@ impl fmt::Display for Obstacle {
         let with = |word: &str, producer: &Option<Producer>| {
             producer
                 .as_ref()
-                .map(|it| format!(" {word} {it}"))
-                .unwrap_or_default()
+                .map_or_default(|it| format!(" {word} {it}"))
         };
         match self {
             Self::Final(text) | Self::Group(text) | Self::Other(text) => f.write_str(text),

@@ -84,7 +84,7 @@ fn visible_lags(lags: &Lags, rights: &Rights<'_>, only: Option<&[String]>) -> Ve
         let topics = topics.map(|it| TopicLag {
             topic: it.topic.clone(),
             lag: it.lag,
-            partitions: only.map(|_| it.partitions.clone()).unwrap_or_default(),
+            partitions: only.map_or_default(|_| it.partitions.clone()),
         });
         let topics: Vec<_> = topics.collect();
         let is_complete = topics.len() == group.topics.len();

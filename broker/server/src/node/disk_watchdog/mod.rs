@@ -101,8 +101,7 @@ impl DiskWatchdog {
             let (now, oldest) = (clock.monotonic(), self.oldest_operation());
             let (age, without_progress) = oldest
                 .as_ref()
-                .map(|it| (it.age, it.without_progress))
-                .unwrap_or_default();
+                .map_or_default(|it| (it.age, it.without_progress));
             let state = health.check(now, age, without_progress);
             let is_new = self.set_state(state) != state;
             match (state, oldest) {

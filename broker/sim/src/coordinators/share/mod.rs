@@ -17,7 +17,7 @@ use kafka_wire::describe_share_group_offsets_request::{
 };
 use kafka_wire::{DescribeShareGroupOffsetsRequest, FindCoordinatorRequest, ShareFetchResponse};
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 

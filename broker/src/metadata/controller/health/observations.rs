@@ -126,8 +126,7 @@ impl Observations {
         known.losses = heartbeat
             .links
             .as_ref()
-            .map(|it| it.losses.clone())
-            .unwrap_or_default();
+            .map_or_default(|it| it.losses.clone());
         (known.received_at, known.disk, known.syncs) = (now, heartbeat.disk, heartbeat.syncs);
     }
 

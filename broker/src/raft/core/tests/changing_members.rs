@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use chronik_base::ids::NodeId;
 use proptest::prelude::*;
 use raft::eraftpb::{EntryType, Message};
+use rand::SeedableRng as _;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
 use uuid::Uuid;
 
 use super::NOW;

@@ -2,8 +2,8 @@
 
 use chronik_base::ids::NodeId;
 use proptest::prelude::*;
+use rand::SeedableRng as _;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
 
 use super::group::{Group, admit};
 use crate::raft::core::election::{ELECTION_TICKS, HEARTBEAT_TICKS};

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use protobuf::Message as _;
 use raft::eraftpb::{Entry, Message, MessageType};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::single_node::{form, open, set, value};
 use super::{NOW, SMALL};

@@ -30,7 +30,7 @@ impl QueueBudget {
     fn try_take(&self, bytes: usize, is_forced: bool) -> bool {
         let take = |used| Some(used + bytes).filter(|used| is_forced || *used <= self.limit);
         let order = Ordering::Relaxed;
-        self.used.fetch_update(order, order, take).is_ok()
+        self.used.try_update(order, order, take).is_ok()
     }
 
     fn give_back(&self, bytes: usize) {

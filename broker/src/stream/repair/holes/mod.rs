@@ -189,9 +189,7 @@ impl Repairs {
             is_uploaded: store.is_some(),
             own,
             local_start: log.offsets().local_start,
-            accepted: accepted
-                .map(|it| it.damage.holes.clone())
-                .unwrap_or_default(),
+            accepted: accepted.map_or_default(|it| it.damage.holes.clone()),
         };
         let segments = log.segment_holes();
         mismatches.retain(|it| it.holds(registration.partition_epoch));

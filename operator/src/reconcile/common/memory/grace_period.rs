@@ -21,14 +21,16 @@ const ABSENCE: SignedDuration = SignedDuration::from_mins(1);
 /// How long a problem may last before it is `Stalled`. `None` if it is not transient.
 fn grace_period(reason: &str) -> Option<SignedDuration> {
     match reason {
-        // Kubernetes retries after a few seconds, and a disk that has stalled may answer again.
-        POD_CANNOT_START | RESTORE_FAILED | FAILED_CREATE | FORMER_OBJECT | VOLUME_OFFLINE => {
-            Some(SignedDuration::from_mins(1))
-        }
-        // The next pod may get it.
-        CLOUD_IDENTITY_MISSING => Some(SignedDuration::from_mins(1)),
-        // A machine may restart, and its kubelet register again.
-        MACHINE_DOWN | VOLUME_LOST => Some(SignedDuration::from_mins(1)),
+        // Kubernetes retries after a few seconds, and a disk that has stalled may answer again. The next pod may
+        // get its identity. A machine may restart, and its kubelet register again.
+        POD_CANNOT_START
+        | RESTORE_FAILED
+        | FAILED_CREATE
+        | FORMER_OBJECT
+        | VOLUME_OFFLINE
+        | CLOUD_IDENTITY_MISSING
+        | MACHINE_DOWN
+        | VOLUME_LOST => Some(SignedDuration::from_mins(1)),
         // An autoscaler may add a machine, and a drained one may be uncordoned after its maintenance.
         FAILED_SCHEDULING | MACHINE_CORDONED => Some(SignedDuration::from_mins(10)),
         _ => None,

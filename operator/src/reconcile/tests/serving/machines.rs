@@ -42,7 +42,7 @@ async fn start(spec: Value, label: &str, value: &str) -> Fixture {
         it["metadata"]["creationTimestamp"] = json!("2026-02-01T00:00:00Z");
     });
     change(server, "pods", POD, |it| {
-        it["spec"]["nodeName"] = json!("m2")
+        it["spec"]["nodeName"] = json!("m2");
     });
     fixture
 }

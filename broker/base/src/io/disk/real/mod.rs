@@ -256,7 +256,7 @@ impl<P: Platform> DiskFile for RealFile<P> {
         if let [only] = parts {
             return self.0.write_all_at(only, position);
         }
-        let mut copy: SmallVec<[IoSlice<'_>; 64]> = SmallVec::from_slice(parts);
+        let mut copy: SmallVec<IoSlice<'_>, 64> = SmallVec::from(parts);
         let mut left: &mut [IoSlice<'_>] = &mut copy;
         // Skips empty parts, so that no empty write is issued.
         IoSlice::advance_slices(&mut left, 0);

@@ -291,7 +291,7 @@ impl LoadedConfig {
         certificate: Arc<OwnCertificate>,
         trust: Arc<TrustStore>,
     ) -> Result<Self, AcceptorError> {
-        let mut provider = ring::default_provider();
+        let mut provider = crate::io::net::tls::crypto_provider();
         provider.cipher_suites.clone_from(&config.cipher_suites);
         let builder = ServerConfig::builder_with_provider(Arc::new(provider))
             .with_protocol_versions(&config.protocols)

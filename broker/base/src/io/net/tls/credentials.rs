@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustls::client::Resumption;
-use rustls::crypto::ring;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ServerConfig};
 
@@ -104,14 +103,15 @@ impl Credentials {
 
     /// TLS sessions are never resumed, because the trusted CAs may have changed since.
     fn new(own: Arc<NodeCertificate>, trust: Arc<TrustStore>) -> Self {
-        let mut server = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
-            .with_protocol_versions(&[&TLS13])
-            .expect("the provider has TLS 1.3")
-            .with_client_cert_verifier(Arc::new(ClientVerifier {
-                trust: Arc::clone(&trust),
-                required: true,
-            }))
-            .with_cert_resolver(own.certificate.for_server());
+        let mut server =
+            ServerConfig::builder_with_provider(Arc::new(crate::io::net::tls::crypto_provider()))
+                .with_protocol_versions(&[&TLS13])
+                .expect("the provider has TLS 1.3")
+                .with_client_cert_verifier(Arc::new(ClientVerifier {
+                    trust: Arc::clone(&trust),
+                    required: true,
+                }))
+                .with_cert_resolver(own.certificate.for_server());
         server.alpn_protocols = vec![ALPN.to_vec()];
         server.send_tls13_tickets = 0;
 

@@ -220,3 +220,13 @@ async fn handshake(
 
 #[cfg(test)]
 mod tests;
+
+/// The cryptography of all TLS connections. It has no post-quantum key exchange, for which rustls needs
+/// `aws-lc-rs`, a large C library.
+#[expect(
+    deprecated,
+    reason = "ring is deprecated only for the lack of that key exchange"
+)]
+pub fn crypto_provider() -> rustls::crypto::CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}

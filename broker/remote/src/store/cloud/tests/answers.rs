@@ -134,7 +134,7 @@ async fn no_answer_causes_a_panic() {
                 2 => store.put("a", chunks("a")).await,
                 _ => store.delete(&["a".to_owned()]).await,
             };
-            let text = result.err().map(|it| it.to_string()).unwrap_or_default();
+            let text = result.err().map_or_default(|it| it.to_string());
             assert!(text.len() < 2000 && !text.contains('\n'), "{text}");
             cloud.requests();
         }

@@ -14,7 +14,7 @@ use super::*;
 async fn serve(authority: &Authority) -> u16 {
     let params = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
     let (certificate, key) = authority.sign(&params);
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(chronik_base::io::net::tls::crypto_provider());
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()

@@ -5,7 +5,6 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, SigningKey as _, date_time_ymd,
 };
-use rustls::crypto::ring;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 use rustls::{ServerConfig, SupportedProtocolVersion};
@@ -295,7 +294,7 @@ async fn handshake(
     shown: &Holder,
     [client, server]: [&Holder; 2],
 ) -> bool {
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(crate::io::net::tls::crypto_provider());
     let signing_with = |holder: &Holder| {
         let key = holder.issuer.key().serialize_der().try_into().unwrap();
         let key = provider.key_provider.load_private_key(key).unwrap();
