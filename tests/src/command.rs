@@ -24,18 +24,10 @@ pub fn chronik_binary() -> PathBuf {
     if let Some(path) = std::env::var_os("CHRONIK_BIN") {
         return path.into();
     }
-    let mut dir = std::env::current_exe().expect("a running test has a path");
-    dir.pop();
-    if dir.ends_with("deps") {
-        dir.pop();
-    }
-    let binary = dir.join("chronik");
-    assert!(
-        binary.exists(),
-        "{} is not built: make test-binary",
-        binary.display()
-    );
-    binary
+    let test = std::env::current_exe().expect("a running test has a path");
+    let mut candidates = test.ancestors().map(|dir| dir.join("chronik"));
+    let binary = candidates.find(|it| it.is_file());
+    binary.expect("chronik is built: make test-binary")
 }
 
 /// The exit code and the output of a command that has ended.

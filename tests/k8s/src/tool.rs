@@ -66,9 +66,10 @@ pub fn path(relative: &str) -> String {
 /// The path of `kubectl-chronik` of this build.
 pub fn plugin() -> String {
     let test = std::env::current_exe().expect("the test has a path");
-    let build = test
-        .ancestors()
-        .nth(2)
-        .expect("tests are in the directory deps");
-    build.join("kubectl-chronik").display().to_string()
+    let mut candidates = test.ancestors().map(|dir| dir.join("kubectl-chronik"));
+    let plugin = candidates.find(|it| it.is_file());
+    plugin
+        .expect("kubectl-chronik is built")
+        .display()
+        .to_string()
 }
