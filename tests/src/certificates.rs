@@ -17,7 +17,8 @@ impl CertificateAuthority {
     pub fn new() -> Self {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().expect("a key can be generated");
+        let key =
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key can be generated");
         Self(CertifiedIssuer::self_signed(params, key).expect("a certificate can be signed"))
     }
 
@@ -42,7 +43,8 @@ impl CertificateAuthority {
     }
 
     fn write_signed(&self, dir: &Path, params: &CertificateParams) {
-        let key = KeyPair::generate().expect("a key can be generated");
+        let key =
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key can be generated");
         let certificate = params
             .signed_by(&key, &self.0)
             .expect("a certificate can be signed");

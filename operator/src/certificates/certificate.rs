@@ -155,7 +155,7 @@ pub(super) fn issue_ca(
     let mut params = params(subject, now, lifetime_seconds);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    let key = KeyPair::generate().map_err(failed)?;
+    let key = new_key().map_err(failed)?;
     let certificate = params.self_signed(&key).map_err(failed)?;
     Ok(CertifiedKey {
         certificate: certificate.pem().into_bytes(),
@@ -230,7 +230,7 @@ pub(super) fn issue(
     let signer = KeyPair::from_pem(&text(&ca.key)).map_err(failed)?;
     let issuer = Issuer::from_ca_cert_pem(&text(&ca.certificate), signer).map_err(failed)?;
     let params = subject.params(now).map_err(failed)?;
-    let key = KeyPair::generate().map_err(failed)?;
+    let key = new_key().map_err(failed)?;
     let certificate = params.signed_by(&key, &issuer).map_err(failed)?;
     Ok(CertifiedKey {
         certificate: certificate.pem().into_bytes(),
@@ -365,4 +365,9 @@ impl CertificateInfo {
         let lifetime = self.not_after - self.not_before;
         self.not_after - now.as_second() < lifetime / 3
     }
+}
+
+/// P-256, because each handshake with rcgen's default curve takes several times the CPU time.
+fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }

@@ -54,6 +54,15 @@ fn a_certificate_names_its_node_and_nobody_else() {
 }
 
 #[test]
+fn keys_are_on_the_curve_p256() {
+    let authority = ca(None, start());
+    let made = nodes(&authority, &[("a-0", 0)], None, start());
+    let pem = std::str::from_utf8(&made["a-0.key"]).expect("PEM is text");
+    let key = rcgen::KeyPair::from_pem(pem).expect("a key");
+    assert!(key.is_compatible(&rcgen::PKCS_ECDSA_P256_SHA256));
+}
+
+#[test]
 fn what_is_good_stays_as_it_is_and_what_is_due_is_made_anew() {
     let current = ca(None, start());
     let first = nodes(&current, &[("a-0", 0), ("a-1", 1)], None, start());

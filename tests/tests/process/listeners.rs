@@ -257,11 +257,14 @@ fn a_client_whose_certificate_is_in_the_trust_store_cannot_issue_another_name() 
         params.is_ca = IsCa::ExplicitNoCa;
         params
     };
-    let alice =
-        CertifiedIssuer::self_signed(params("alice"), KeyPair::generate().unwrap()).unwrap();
+    let alice = CertifiedIssuer::self_signed(
+        params("alice"),
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+    )
+    .unwrap();
     let listener = MutualTls::start(&alice.pem());
     assert!(listener.serves(&(alice.key().serialize_pem() + &alice.pem())));
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let admin = params("admin").signed_by(&key, &alice).unwrap();
     assert!(!listener.serves(&(key.serialize_pem() + &admin.pem())));
 }
@@ -281,7 +284,9 @@ fn a_removed_authority_is_not_trusted_while_the_listeners_key_is_wrong() {
     replace_file(
         dir,
         "tls.key",
-        &KeyPair::generate().unwrap().serialize_pem(),
+        &KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+            .unwrap()
+            .serialize_pem(),
     );
     replace_file(dir, "clients.pem", &kept.pem());
     wait_until("the removal", || !listener.serves(&bob));
@@ -292,7 +297,9 @@ fn a_removed_authority_is_not_trusted_while_the_listeners_key_is_wrong() {
 
 #[test]
 fn a_secret_in_place_of_a_path_is_not_printed() {
-    let key = KeyPair::generate().unwrap().serialize_pem();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+        .unwrap()
+        .serialize_pem();
     let secret = key.lines().nth(1).unwrap();
     let log = NodeBuilder::default()
         .set("kafka_addr", "SSL://127.0.0.1:0")

@@ -108,7 +108,9 @@ mod tests {
         for (kind, value) in parts {
             params.distinguished_name.push(kind, value);
         }
-        let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+        let certificate = params
+            .self_signed(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+            .unwrap();
         subject(certificate.der()).unwrap()
     }
 

@@ -47,7 +47,7 @@ pub(crate) fn authorization(
             ));
         }
     };
-    let header = HeaderValue::try_from(text);
+    let header = HeaderValue::from_bytes(text.as_bytes());
     let mut header = header.map_err(|_| PropertyError::new(name, "it has a control character"))?;
     header.set_sensitive(true);
     Ok(Some(header))

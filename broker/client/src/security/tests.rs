@@ -57,13 +57,17 @@ type Authority = CertifiedIssuer<'static, KeyPair>;
 fn authority() -> Authority {
     let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
+    CertifiedIssuer::self_signed(
+        params,
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+    )
+    .unwrap()
 }
 
 fn issue(authority: &Authority, host: &str) -> (rcgen::Certificate, KeyPair) {
     let (params, key) = (
         CertificateParams::new([host.to_owned()]).unwrap(),
-        KeyPair::generate().unwrap(),
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
     );
     (params.signed_by(&key, authority).unwrap(), key)
 }
@@ -251,7 +255,11 @@ async fn a_broker_needs_a_trusted_certificate_for_its_host() {
 #[tokio::test]
 async fn a_server_whose_own_certificate_is_trusted_cannot_issue_one_for_another_host() {
     let params = CertificateParams::new(["broker.example".to_owned()]).unwrap();
-    let holder = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+    let holder = CertifiedIssuer::self_signed(
+        params,
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+    )
+    .unwrap();
     let (certificate, key) = issue(&holder, "127.0.0.1");
     let broker = tls_broker(&certificate, &key, None).await;
     assert_refused(&broker, &trusting(&holder), "not trusted").await;
@@ -261,7 +269,7 @@ async fn a_server_whose_own_certificate_is_trusted_cannot_issue_one_for_another_
 async fn an_expired_certificate_is_refused_even_if_it_is_in_the_trust_store() {
     let (mut params, key) = (
         CertificateParams::new(["127.0.0.1".to_owned()]).unwrap(),
-        KeyPair::generate().unwrap(),
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
     );
     params.not_after = rcgen::date_time_ymd(2001, 1, 1);
     let certificate = params.self_signed(&key).unwrap();

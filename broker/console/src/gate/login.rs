@@ -211,7 +211,7 @@ impl Gate {
             lifetime.as_secs(),
             if is_https { "; Secure" } else { "" }
         );
-        match HeaderValue::try_from(cookie) {
+        match HeaderValue::from_bytes(cookie.as_bytes()) {
             Ok(cookie) => drop(response.headers_mut().append(header::SET_COOKIE, cookie)),
             Err(error) => tracing::error!(%error, "the console has built an invalid cookie"),
         }

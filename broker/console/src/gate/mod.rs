@@ -306,7 +306,7 @@ fn redirect(path: &str) -> Response<Bytes> {
 }
 
 fn set_header(response: &mut Response<Bytes>, name: HeaderName, value: &str) {
-    match HeaderValue::from_str(value) {
+    match HeaderValue::from_bytes(value.as_bytes()) {
         Ok(value) => drop(response.headers_mut().insert(name, value)),
         Err(error) => tracing::error!(%name, %error, "the console has built an invalid header"),
     }

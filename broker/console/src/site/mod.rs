@@ -250,7 +250,7 @@ fn response(status: StatusCode, headers: &[(HeaderName, &str)], body: Bytes) -> 
     let mut response = Response::new(body);
     *response.status_mut() = status;
     for (name, value) in headers {
-        let Ok(value) = HeaderValue::from_str(value) else {
+        let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) else {
             tracing::error!(%name, "the console has made an invalid header");
             return self::response(StatusCode::INTERNAL_SERVER_ERROR, &[], Bytes::new());
         };

@@ -25,7 +25,7 @@ fn pair(hosts: &[&str], change: impl FnOnce(&mut CertificateParams)) -> SecretDa
     let hosts: Vec<String> = hosts.iter().map(|it| (*it).to_owned()).collect();
     let mut params = CertificateParams::new(hosts).expect("host names");
     change(&mut params);
-    let key = KeyPair::generate().expect("a key");
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
     let certificate = params.self_signed(&key).expect("a certificate");
     entries([
         ("tls.crt", certificate.pem()),
@@ -224,7 +224,7 @@ pub(super) fn company() -> ([String; 3], SecretData) {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().expect("a key");
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
         let certificate = match &above {
             Some(issuer) => params.signed_by(&key, issuer),
             None => params.self_signed(&key),

@@ -25,7 +25,8 @@ impl Credentials {
     fn issue(authority: &Issuer<'_, impl SigningKey>, uri: &str) -> Self {
         let mut params = CertificateParams::default();
         params.subject_alt_names = vec![SanType::URI(uri.try_into().expect("a URI is ASCII"))];
-        let key = KeyPair::generate().expect("a key can be generated");
+        let key =
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key can be generated");
         let certificate = params
             .signed_by(&key, authority)
             .expect("a certificate can be signed");
@@ -39,7 +40,8 @@ impl Credentials {
     fn issue_untrusted(uri: &str) -> Self {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().expect("a key can be generated");
+        let key =
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key can be generated");
         let authority =
             CertifiedIssuer::self_signed(params, key).expect("a certificate can be signed");
         Self::issue(&authority, uri)

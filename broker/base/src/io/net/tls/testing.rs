@@ -20,7 +20,7 @@ impl Authority {
 
     /// The holder of any self-signed certificate, who signs others whether it is a CA or not.
     pub fn self_signed(params: CertificateParams) -> Self {
-        let key = KeyPair::generate().expect("a key can be made");
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key can be made");
         Self(CertifiedIssuer::self_signed(params, key).expect("an authority can be made"))
     }
 
@@ -47,7 +47,7 @@ impl Authority {
 
     /// Returns a certificate and its new key.
     pub fn sign(&self, params: &CertificateParams) -> (String, String) {
-        let key = KeyPair::generate().expect("a key can be made");
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key can be made");
         let certificate = params.signed_by(&key, &self.0).expect("an authority signs");
         (certificate.pem(), key.serialize_pem())
     }

@@ -50,7 +50,7 @@ fn params(name: &str, kind: Kind) -> CertificateParams {
 
 /// Without a signer the certificate is self-signed.
 fn sign(params: CertificateParams, signer: Option<&Holder>) -> Holder {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let certificate = match signer {
         Some(signer) => params.signed_by(&key, &signer.issuer),
         None => params.self_signed(&key),
