@@ -50,9 +50,11 @@ soak: ## all features at once under faults, for MINUTES (default 60) with SEED (
 	$(if $(CHRONIK_BIN),,$(CARGO) build --release -j$(JOBS) -p chronik-broker)
 	tests/soak/run
 
+# The second run of clippy sees the broker as it is released, without the code for tests. No test compiles that.
 lint: ## format, clippy, links, scripts, dependency licences and bans, unused dependencies
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy -j$(JOBS) --workspace --all-targets $(CLIPPY_FLAGS) -- -D warnings
+	$(CARGO) clippy -j$(JOBS) -p chronik-broker -- -D warnings
 	.ci/lint
 
 check-macos: ## type-check the broker and the kubectl plugin for macOS; needs `rustup target add aarch64-apple-darwin`

@@ -232,8 +232,10 @@ impl Partition {
             }
 
             fn fails_below_minimum(&self) -> bool {
-                #[cfg(any(test, feature = "testing"))]
-                is_planted(PlantedBug::AcceptedRecordForgotten)
+                cfg_select! {
+                    any(test, feature = "testing") => is_planted(PlantedBug::AcceptedRecordForgotten),
+                    _ => false,
+                }
             }
         }
 
