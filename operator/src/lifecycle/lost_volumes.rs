@@ -92,7 +92,7 @@ pub(super) fn needed_volumes(state: &ClusterState) -> impl Iterator<Item = Probl
     lasting.map(|(id, (why, _))| {
         let start = match state.nodes[&id].vacated_machine() {
             Some(machine) => format!(
-                "Let its pod run on machine {0} again, which is ready: `kubectl uncordon {0}`. Then move",
+                "Let its pod run on machine {0} again, which is ready: `kubectl uncordon {0}`. When it runs, cordon the machine again. Then move",
                 machine.name
             ),
             None => "Move".to_owned(),
@@ -100,8 +100,8 @@ pub(super) fn needed_volumes(state: &ClusterState) -> impl Iterator<Item = Probl
         Problem {
             reason: VOLUME_NEEDED,
             message: format!(
-                "The volume of node {id} is not replaced, because {why}. {start} them or add replicas with `chronik topic \
-                 reassign`, or delete their topics. To lose their records, annotate the pod with {}=true. To keep the volume, \
+                "The volume of node {id} is not replaced, because {why}. {start} such partitions with `chronik topic \
+                 reassign TOPIC --to NODES`, or delete their topics. To lose their records, annotate the pod with {}=true. To keep the volume, \
                  remove {} from the pod and then from its claim.",
                 names::ACCEPT_DATA_LOSS,
                 names::REPLACE_VOLUME

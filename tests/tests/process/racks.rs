@@ -103,8 +103,7 @@ fn a_fill_spreads_partitions_over_new_racks() {
 fn partitions_in_too_few_racks_are_reported_until_a_rebalance_spreads_them() {
     let cluster = grown_out_of_one_rack();
     let text = cluster.administer(&["status"]).expect_success();
-    let advice =
-        "12 partitions in fewer racks than possible: `chronik cluster rebalance` repairs that";
+    let advice = "12 partitions in fewer racks than possible: `chronik cluster rebalance` or `fill` repairs that";
     assert!(text.contains(advice), "{text}");
     assert!(
         cluster[0]
@@ -207,4 +206,27 @@ fn a_rack_that_is_removed_from_the_configuration_is_gone() {
     cluster[0].remove_setting("broker.rack");
     cluster.restart(0);
     assert_eq!(rack(&cluster), Value::Null);
+}
+
+#[test]
+fn the_status_names_a_rack_with_most_voters_until_their_votes_have_moved() {
+    let cluster = grown_out_of_one_rack();
+    let text = || cluster.administer(&["status"]).expect_success();
+    assert!(text().contains("rack a has 3 of 3 voters"), "{}", text());
+    for (new, old) in [("3", "1"), ("4", "2")] {
+        assert!(
+            text().contains("so its loss stops the cluster"),
+            "{}",
+            text()
+        );
+        cluster
+            .administer(&["voters", "promote", new])
+            .expect_success();
+        cluster
+            .administer(&["voters", "demote", old])
+            .expect_success();
+    }
+    wait_until("the votes to be spread", || {
+        !text().contains("its loss stops")
+    });
 }

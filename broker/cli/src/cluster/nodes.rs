@@ -10,7 +10,8 @@ use super::voters::{RaftGroupStatus, role_name};
 use crate::Failure;
 use crate::output::{ActionResult, Output, cell_or_dash, table};
 use chronik_server::admin::proto::{
-    CancelDrainRequest, FillNodesRequest, IsSafeToStopRequest, Node, Partition, RemoveNodeRequest,
+    CancelDrainRequest, FillNodesRequest, IsSafeToStopRequest, Node, Partition, RaftRole,
+    RemoveNodeRequest,
 };
 
 #[derive(Debug, Clone, Copy, Args)]
@@ -83,6 +84,12 @@ impl From<Node> for NodeRow {
 }
 
 impl NodeRow {
+    pub(super) fn votes(&self) -> bool {
+        [RaftRole::Leader, RaftRole::Voter]
+            .map(role_name)
+            .contains(&self.role)
+    }
+
     /// Says why the node is degraded, if it is.
     pub(super) fn degradation_line(&self) -> Option<String> {
         let why = &self.degradation.as_ref()?.description;

@@ -1,5 +1,7 @@
 //! `chronik cluster status`: an overview of the cluster, as the connected node knows it.
 
+use std::collections::BTreeMap;
+
 use chronik_base::io::printable::escape;
 use serde::Serialize;
 use tonic::Status;
@@ -306,10 +308,11 @@ fn rack_lines(status: &ClusterStatus) -> Vec<String> {
     let mut lines = Vec::new();
     if status.not_spread > 0 {
         lines.push(format!(
-            "{} in fewer racks than possible: `chronik cluster rebalance` repairs that",
+            "{} in fewer racks than possible: `chronik cluster rebalance` or `fill` repairs that",
             count_of(status.not_spread.into(), "partition")
         ));
     }
+    lines.extend(voters_line(status));
     if status.nodes.iter().any(|node| node.rack.is_some()) {
         let without_rack = status.nodes.iter().filter(|node| node.rack.is_none());
         lines.extend(without_rack.map(|node| {
@@ -320,6 +323,25 @@ fn rack_lines(status: &ClusterStatus) -> Vec<String> {
         }));
     }
     lines
+}
+
+/// Names a rack without which no majority of the voters is left, if three racks would allow one.
+fn voters_line(status: &ClusterStatus) -> Option<String> {
+    let mut voters_by_rack = BTreeMap::<&str, usize>::new();
+    for node in &status.nodes {
+        if let Some(rack) = &node.rack {
+            *voters_by_rack.entry(rack).or_default() += usize::from(node.votes());
+        }
+    }
+    let total = status.nodes.iter().filter(|node| node.votes()).count();
+    let (rack, voters) = voters_by_rack.iter().max_by_key(|(_, voters)| **voters)?;
+    (voters_by_rack.len() >= 3 && *voters > 0 && 2 * voters >= total).then(|| {
+        format!(
+            "rack {} has {voters} of {}, so its loss stops the cluster: move votes with `chronik cluster voters promote` and `demote`",
+            escape(rack),
+            count_of(total as u64, "voter")
+        )
+    })
 }
 
 fn damage_section(status: &ClusterStatus) -> String {
@@ -602,7 +624,7 @@ mod tests {
         assert_eq!(
             rack_lines(&healthy(answer)),
             [
-                "3 partitions in fewer racks than possible: `chronik cluster rebalance` repairs that",
+                "3 partitions in fewer racks than possible: `chronik cluster rebalance` or `fill` repairs that",
                 "node 1 has no rack, but others have: its replicas may share a rack with theirs",
             ]
         );

@@ -292,7 +292,13 @@ async fn the_only_copy_on_a_drained_machine_is_deleted_only_if_a_person_accepts_
     fixture.annotate_pending_pod(names::REPLACE_VOLUME).await;
     assert!(fixture.has_volume(), "the only copy is deleted");
     assert_eq!(fixture.condition("Stalled"), "True VolumeNeeded");
-    let parts = ["orders:7", "kubectl uncordon m2", names::ACCEPT_DATA_LOSS];
+    let parts = [
+        "orders:7",
+        "kubectl uncordon m2",
+        "cordon the machine again",
+        "--to NODES",
+        names::ACCEPT_DATA_LOSS,
+    ];
     fixture.assert_says("Stalled", &parts);
 
     fixture.server.fail_next_read("persistentvolumes", "pv-2");
