@@ -3,11 +3,11 @@
 import re
 import unittest
 
-from outages.clients import MANUAL, recommended_settings
+from .clients import MANUAL, recommended_settings
 
 
 class ManualTest(unittest.TestCase):
-    def test_the_page_about_failures_names_the_measured_timeouts(self):
+    def test_the_page_about_failures_names_the_measured_timeouts(self) -> None:
         page = MANUAL.with_name("failures.md").read_text()
         for library, name in [("librdkafka", "socket.timeout.ms"), ("Java", "request.timeout.ms")]:
             named = re.findall(rf"`({re.escape(name)}=\d+)`", page)
