@@ -113,7 +113,9 @@ fn node_id_owner<'a>(
     let id = pool.node_id(ordinal);
     let node = state.nodes.get(&id);
     if let Some(other) = node.filter(|node| node.pool != pool.name) {
-        let is_gone = other.pod.is_none() && state.member(id).is_none();
+        // Only a Raft leader knows that a node has left.
+        let has_left = state.metadata.is_some() && state.member(id).is_none();
+        let is_gone = other.pod.is_none() && has_left;
         let is_retained = |claim: &&ClaimState| {
             is_gone && !claim.terminating && state.deletion_policy == DeletionPolicy::Retain
         };

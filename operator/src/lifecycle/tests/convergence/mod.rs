@@ -170,6 +170,24 @@ fn a_pool_that_takes_the_id_of_a_voter_needs_one_step() {
     assert!(is_told, "{followed:?}");
 }
 
+#[test]
+fn without_a_raft_leader_nobody_is_told_to_delete_the_claim_of_a_member() {
+    let setup = Setup {
+        nodes: 4,
+        replaces_lost_volumes: false,
+        deletion_policy: DeletionPolicy::Retain,
+        ..LOCAL
+    };
+    let history = [
+        (Event::MachineDies(0), 0),
+        (Event::HandOverIds(0, 1), 2),
+        (Event::MachineDies(1), 0),
+        (Event::Template(0, Behaviour::Works), 0),
+    ];
+    let followed = converge(setup, &history).expect("it converges");
+    assert!(!followed[0].contains("delete the claim"), "{followed:?}");
+}
+
 proptest! {
     #![proptest_config(cases(150, 4000))]
 
