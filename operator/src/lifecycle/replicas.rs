@@ -131,8 +131,21 @@ fn node_id_owner<'a>(
     match state.other_claims.get(&id) {
         Some(claim) => Some(NodeIdOwner::RetainedClaim(claim)),
         None if node.is_none() && state.member(id).is_some() => Some(NodeIdOwner::NodeWithoutPool),
+        None if may_be_leaving(state, pool, id) => Some(NodeIdOwner::Leaving),
         None => None,
     }
+}
+
+/// Whether a surplus node of another pool may still be a member, although its pod and its volume are gone. Only
+/// a Raft leader knows, and no node can join without one anyway.
+fn may_be_leaving(state: &ClusterState, pool: &PoolState, id: i32) -> bool {
+    let is_surplus_id = |other: &PoolState| {
+        other.name != pool.name
+            && other
+                .surplus_from
+                .is_some_and(|from| id >= other.node_id(from))
+    };
+    state.metadata.is_none() && state.pools.iter().any(is_surplus_id)
 }
 
 /// The ordinal from which nodes are surplus. It is kept after a pool has its desired size again,

@@ -188,6 +188,23 @@ fn without_a_raft_leader_nobody_is_told_to_delete_the_claim_of_a_member() {
     assert!(!followed[0].contains("delete the claim"), "{followed:?}");
 }
 
+#[test]
+fn without_a_raft_leader_no_pool_takes_the_id_of_a_surplus_node() {
+    let setup = Setup {
+        nodes: 4,
+        replaces_lost_volumes: false,
+        deletion_policy: DeletionPolicy::Retain,
+        ..LOCAL
+    };
+    let history = [
+        (Event::MachineDies(0), 0),
+        (Event::HandOverIds(0, 2), 1),
+        (Event::MachineDies(2), 0),
+        (Event::Template(0, Behaviour::Works), 0),
+    ];
+    converge(setup, &history).expect("it converges");
+}
+
 proptest! {
     #![proptest_config(cases(150, 4000))]
 
