@@ -150,7 +150,7 @@ pub(crate) async fn lead(
     // One call for both waits: it knows when the Lease was renewed last.
     let mut lost = std::pin::pin!(elector.renew_until_lost(acquired_at, superseded.clone()));
     let result = tokio::select! {
-        // A process that was paused looks at its Lease before it goes on.
+        // After the process was suspended, check for a lost Lease before doing any more work.
         biased;
         why = &mut lost => Err(why),
         () = &mut signalled => Ok(()),

@@ -193,7 +193,8 @@ fn dead_machines(state: &ClusterState) -> Option<Problem> {
     })
 }
 
-/// Whether a node can't do without its volume: nobody has given it up, and the node still holds something.
+/// Whether a node still needs its volume: it is not marked for replacement, and the node is in the spec, or still
+/// has replicas or a vote.
 pub(super) fn needs_volume(state: &ClusterState, id: i32) -> bool {
     !state.nodes[&id].is_marked() && (state.is_desired(id) || !state.is_released(id))
 }

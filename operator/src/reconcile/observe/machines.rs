@@ -70,7 +70,7 @@ pub(crate) async fn observe(
     Ok(())
 }
 
-/// Since when the machines of claims are missing. The time goes on between a pod and the next one.
+/// When the machine of each claim was first found missing. Recreating the claim's pod does not reset it.
 fn missing_since(
     observed: &ObservedObjects,
     found: &Machines,

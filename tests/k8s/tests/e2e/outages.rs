@@ -1,5 +1,5 @@
-//! Machines and zones are replaced, die, and are cut off. Nobody helps, except that the Node of a dead
-//! machine is deleted, as a cloud does.
+//! Machines and zones are replaced, die, and are cut off. There is no manual intervention. The test
+//! only deletes the Node of a dead machine, as a cloud controller would.
 
 use std::time::{Duration, Instant};
 

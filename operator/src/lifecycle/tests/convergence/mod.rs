@@ -19,7 +19,7 @@ use world::{Behaviour, Event, Setup, World};
 
 /// A cluster that still changes after this many rounds never stops.
 const MAX_ROUNDS: usize = 600;
-/// A person who has taken this many steps is led in a circle.
+/// After this many manual steps, the test concludes that the advice in the status loops.
 const MAX_STEPS: usize = 30;
 
 /// Events, each with the number of rounds that follow it.
