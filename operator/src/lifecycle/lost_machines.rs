@@ -6,7 +6,7 @@
 use super::causes;
 use super::decision::{PodRef, Step};
 use super::kinds::VOLUME_REPLACEMENT;
-use super::lost_volumes::{VOLUME_NEEDED, describe_only_copies};
+use super::lost_volumes::{NO_RAFT_LEADER, VOLUME_NEEDED, describe_only_copies};
 use super::machines::{Machine, MachineState, lost_machine, needs_volume};
 use super::recommendation::Recommendation;
 use super::state::{ClaimPhase, ClaimState, ClusterState, NodeState, OnlyCopies, PodState};
@@ -144,8 +144,7 @@ fn guard(state: &ClusterState, id: i32, pod: &PodState) -> Option<Guard> {
         return Some(Guard::Until(event));
     }
     let Some(metadata) = &state.metadata else {
-        let why = "there is no Raft leader to say whether other nodes have its partitions";
-        return Some(Guard::Because(why.to_owned()));
+        return Some(Guard::Because(NO_RAFT_LEADER.to_owned()));
     };
     let copies = state.only_copies_of_absent(id);
     if let Some(why) = describe_only_copies(&copies) {

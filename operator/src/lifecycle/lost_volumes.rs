@@ -12,6 +12,9 @@ use crate::names;
 use crate::text::{count, first_names};
 
 pub(super) const VOLUME_NEEDED: &str = "VolumeNeeded";
+/// A reason to keep a volume. It fits into a sentence.
+pub(super) const NO_RAFT_LEADER: &str =
+    "there is no Raft leader to say whether other nodes have its partitions";
 
 /// Keeps the note on the first claim of each marked node that says whether it has only copies. Otherwise the
 /// next restart of the node would make the volume look lost.
@@ -64,8 +67,7 @@ fn why_needed(state: &ClusterState, id: i32) -> (String, bool) {
         return (why, serves && do_replicas_lag);
     }
     if !serves && state.metadata.is_none() {
-        let why = "there is no Raft leader to say whether other nodes have its partitions";
-        return (why.to_owned(), false);
+        return (NO_RAFT_LEADER.to_owned(), false);
     }
     let why = "the brokers did not answer whether other nodes have its partitions";
     (why.to_owned(), true)
