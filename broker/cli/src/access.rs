@@ -11,8 +11,8 @@ use clap::Args;
 use super::Failure;
 use super::address_flags::DEFAULT_ADMIN_ADDRESS;
 use super::admin_port;
+use super::admin_service::AdminArgs;
 use super::args::{GlobalArgs, parse_addresses};
-use super::cluster::AdminArgs;
 use chronik_server::admin::AdminServiceClient;
 
 #[derive(Debug, Args)]

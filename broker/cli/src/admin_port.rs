@@ -14,7 +14,7 @@ use tokio_util::io::StreamReader;
 use tonic::Code;
 
 use super::Failure;
-use super::cluster::AdminArgs;
+use super::admin_service::AdminArgs;
 use super::exit::status_text;
 use chronik_server::admin::AdminServiceClient;
 use chronik_server::admin::proto::{DescribeClusterRequest, DescribeWithKafkaRequest};

@@ -1,7 +1,7 @@
 //! `chronik broker`: the settings and the data directories of brokers.
 
 use chronik_client::admin::{self, ConfigResource, LogDir, PartitionSelection};
-use chronik_client::units::format_size;
+use chronik_client::units::compact_size;
 use clap::{Args, Subcommand};
 
 use super::Failure;
@@ -116,8 +116,8 @@ fn dir_table(dirs: &[LogDir]) -> String {
             dir.path.clone(),
             if dir.online { "online" } else { "offline" }.to_owned(),
             dir.replicas.len().to_string(),
-            format_size(dir.replicas.iter().map(|it| it.bytes).sum()),
-            cell_or_dash(dir.free_bytes.map(format_size)),
+            compact_size(dir.replicas.iter().map(|it| it.bytes).sum()),
+            cell_or_dash(dir.free_bytes.map(compact_size)),
         ]
     });
     table(&["NODE", "DIR", "STATE", "REPLICAS", "SIZE", "FREE"], rows)
@@ -132,7 +132,7 @@ fn replica_table(dirs: &[LogDir]) -> String {
                 dir.path.clone(),
                 replica.topic.clone(),
                 replica.partition.to_string(),
-                format_size(replica.bytes),
+                compact_size(replica.bytes),
                 replica.move_lag.map_or_default(note),
             ]
         })

@@ -5,6 +5,7 @@ mod access;
 mod acl;
 mod address_flags;
 mod admin_port;
+mod admin_service;
 mod args;
 mod backup;
 mod bench;
@@ -44,6 +45,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use address_flags::AddressFlags;
+use admin_service::AdminSource;
 use args::GlobalArgs;
 use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -143,17 +145,17 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         matches.value_source("bootstrap") == Some(ValueSource::DefaultValue);
     if let (Command::Cluster(args), Some((_, arguments))) = (&mut cli.command, matches.subcommand())
     {
-        args.admin_source = cluster::AdminSource::of(arguments);
+        args.admin_source = AdminSource::of(arguments);
     }
     if let (Command::Mirror(args), Some((_, arguments))) = (&mut cli.command, matches.subcommand())
     {
-        args.admin_source = cluster::AdminSource::of(arguments);
+        args.admin_source = AdminSource::of(arguments);
     }
     if let (Command::Backup(args), Some((_, arguments))) = (&mut cli.command, matches.subcommand())
         && let Some((_, arguments)) = arguments.subcommand()
         && args.uses_admin()
     {
-        args.admin_source = cluster::AdminSource::of(arguments);
+        args.admin_source = AdminSource::of(arguments);
     }
     let flags = AddressFlags {
         bootstrap: cli.global.bootstrap_flag(),
@@ -167,7 +169,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         },
     };
     let outcome = args::check_paths(&matches)
-        .and_then(|()| cluster::check_address(&matches))
+        .and_then(|()| admin_service::check_address(&matches))
         .and_then(|()| dispatch(cli));
     exit::report(outcome, &flags)
 }

@@ -7,6 +7,7 @@ use std::fmt::Display;
 use std::io::{self, BufWriter, IsTerminal as _, Stdout, Write};
 
 use chronik_base::io::printable::{EscapingWriter, escape, escape_json, escape_lines};
+use chronik_client::units::Time;
 use clap::ValueEnum;
 use serde::Serialize;
 
@@ -170,6 +171,11 @@ pub(super) fn table(headings: &[&str], rows: impl Iterator<Item = Vec<String>>) 
 /// A table cell for a value that may be missing.
 pub(super) fn cell_or_dash(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+/// A time in UTC, to the second.
+pub(super) fn format_time(ms: i64) -> String {
+    Time::from_ms(ms - ms % 1000).map_or_else(|| format!("{ms} ms"), |time| time.to_string())
 }
 
 /// Node ids or partition numbers, separated by commas: `0,1,2`.

@@ -85,3 +85,18 @@ fn new_bar(total: Option<u64>, started: Instant) -> ProgressBar {
         .with_style(style)
         .with_elapsed(started.elapsed())
 }
+
+#[cfg(test)]
+mod tests {
+    use chronik_client::units::format_size;
+    use proptest::prelude::*;
+
+    proptest! {
+        /// The summary of a rebalance has indicatif's format, too.
+        #[test]
+        fn a_bar_shows_a_size_as_commands_do(bytes in 0..1_u64 << 53, shift in 0..53_u32) {
+            let bytes = bytes >> shift;
+            prop_assert_eq!(indicatif::BinaryBytes(bytes).to_string(), format_size(bytes));
+        }
+    }
+}

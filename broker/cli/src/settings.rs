@@ -13,8 +13,8 @@ use chronik_server::admin::proto::{DescribeConfigsRequest, SetConfigsRequest};
 use clap::Args;
 use serde::Serialize;
 
+use super::admin_service::AdminArgs;
 use super::args::{GlobalArgs, parse_setting};
-use super::cluster::AdminArgs;
 use super::output::ActionResult;
 use super::{Failure, exit};
 

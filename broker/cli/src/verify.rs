@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use chronik_client::units::format_size;
 use chronik_core::log::offline_check::{Finding, FindingKind};
 use chronik_server::datadir::{DataDirError, verify};
 use clap::Args;
@@ -9,7 +10,6 @@ use serde::Serialize;
 
 use super::Failure;
 use super::args::GlobalArgs;
-use super::cluster::format_bytes;
 use super::output::{count_of, table};
 use super::progress::byte_progress;
 
@@ -98,7 +98,7 @@ pub(super) fn run(args: &VerifyArgs, global: &GlobalArgs) -> Result<(), Failure>
     };
     global.stdout().print(&report, |report| {
         let replicas = count_of(report.replicas, "replica");
-        let mut text = format!("{replicas}, {}: {outcome}\n", format_bytes(report.bytes));
+        let mut text = format!("{replicas}, {}: {outcome}\n", format_size(report.bytes));
         if !report.findings.is_empty() {
             let rows = report.findings.iter().map(FindingRow::cells);
             text += &table(&["FINDING", "FILE", "OFFSETS", "WHAT"], rows);

@@ -159,17 +159,24 @@ fn modules() -> BTreeMap<String, Vec<SourceFile>> {
         .map(|name| (name.to_owned(), read_crate(name).1))
         .collect();
     for (_, directory) in CRATES_OF_MODULES {
-        let (root, sources) = read_crate(directory);
-        for source in sources.into_iter().filter(|source| source.depth > 0) {
-            let below = source
-                .path
-                .strip_prefix(&root)
-                .expect("all sources are below the root");
-            let first = below.iter().next().expect("the path has a name");
-            let module = Path::new(first).file_stem().expect("the path has a name");
-            let module = module.to_string_lossy().into_owned();
-            modules.entry(module).or_default().push(source);
-        }
+        modules.extend(top_level_modules(directory));
+    }
+    modules
+}
+
+/// Reads the sources of each top-level module of the crate in this directory of `broker`.
+fn top_level_modules(directory: &str) -> BTreeMap<String, Vec<SourceFile>> {
+    let mut modules: BTreeMap<String, Vec<SourceFile>> = BTreeMap::new();
+    let (root, sources) = read_crate(directory);
+    for source in sources.into_iter().filter(|source| source.depth > 0) {
+        let below = source
+            .path
+            .strip_prefix(&root)
+            .expect("all sources are below the root");
+        let first = below.iter().next().expect("the path has a name");
+        let module = Path::new(first).file_stem().expect("the path has a name");
+        let module = module.to_string_lossy().into_owned();
+        modules.entry(module).or_default().push(source);
     }
     modules
 }
@@ -233,6 +240,25 @@ fn names_used_at_root(code: &str, depth: Option<usize>) -> BTreeSet<String> {
     used
 }
 
+/// Returns the first names of the paths that begin at the root of a source's own crate, also in grouped
+/// imports.
+fn own_names_used(code: &str, depth: usize) -> BTreeSet<&str> {
+    let mut paths = Vec::new();
+    for root in ["crate::".to_owned(), "super::".repeat(depth)] {
+        for rest in code.split(&root).skip(1) {
+            match rest.strip_prefix('{').and_then(|it| it.split_once(';')) {
+                Some((group, _)) => paths.extend(group.split(',').map(str::trim_start)),
+                None => paths.push(rest),
+            }
+        }
+    }
+    let ends_name = |c: char| !c.is_ascii_alphanumeric() && c != '_';
+    let names = paths
+        .into_iter()
+        .filter_map(|it| it.split(ends_name).next());
+    names.collect()
+}
+
 #[test]
 fn a_module_uses_only_modules_below_it() {
     for (position, (module, _)) in LAYERS.iter().enumerate() {
@@ -265,6 +291,33 @@ fn a_module_uses_only_modules_below_it() {
          it as an argument. If the dependency is right, add it to LAYERS in broker/server/src/layers.rs: a module can use only \
          modules below it there.",
         violations.join("\n")
+    );
+}
+
+#[test]
+fn the_modules_of_the_command_line_form_no_cycle() {
+    let modules = top_level_modules("cli");
+    let mut uses = BTreeSet::new();
+    for (module, sources) in &modules {
+        for source in sources {
+            let used = own_names_used(&source.code, source.depth).into_iter();
+            uses.extend(used.map(|used| (module.as_str(), used)));
+        }
+    }
+    uses.retain(|(module, used)| module != used);
+    // Peels off the modules at the top and at the bottom. Only cycles remain.
+    loop {
+        let before = uses.len();
+        let (users, all_used): (BTreeSet<_>, BTreeSet<_>) = uses.iter().copied().unzip();
+        uses.retain(|(module, used)| all_used.contains(module) && users.contains(used));
+        if uses.len() == before {
+            break;
+        }
+    }
+    assert!(
+        uses.is_empty(),
+        "in each of these pairs of modules in broker/cli, the first uses the second: {uses:?}\n\nThat is a cycle. Move \
+         the code that they share to a module below them."
     );
 }
 
@@ -310,6 +363,10 @@ fn all_forms_of_uses_are_found() {
         used("use crate::{log, ids};", 1),
         ["{log"],
         "no module has this name, so grouped imports from the root are rejected"
+    );
+    assert_eq!(
+        own_names_used("use crate::{a, b::c};\nsuper::super::d(super::e);", 2),
+        BTreeSet::from(["a", "b", "d"])
     );
 }
 

@@ -9,8 +9,8 @@ use selection::AclSelection;
 use serde::Serialize;
 
 use super::access::{Access, AccessArgs};
+use super::admin_service::send_command;
 use super::args::GlobalArgs;
-use super::cluster::send_command;
 use super::confirm::confirm;
 use super::output::{count_of, table};
 use super::user::note_unknown_users;

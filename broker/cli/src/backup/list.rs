@@ -1,15 +1,14 @@
 //! `chronik backup list`: the backups in an object store.
 
+use chronik_client::units::format_size;
 use chronik_core::metadata::BackupId;
 use chronik_remote::backup::{self, BackupError, BackupHeader};
 use chronik_remote::store::Store;
 use futures::{StreamExt as _, stream};
 use serde::Serialize;
 
-use super::format_time;
 use crate::Failure;
-use crate::cluster::format_bytes;
-use crate::output::{Output, cell_or_dash};
+use crate::output::{Output, cell_or_dash, format_time};
 
 /// How many headers are read at the same time.
 const CONCURRENCY: usize = 16;
@@ -67,7 +66,7 @@ impl BackupRow {
             cell_or_dash(self.cluster_id.as_ref()),
             cell_or_dash(self.topics),
             cell_or_dash(self.partitions),
-            cell_or_dash(self.bytes.map(format_bytes)),
+            cell_or_dash(self.bytes.map(format_size)),
             state,
         ]
     }

@@ -5,23 +5,16 @@ mod now;
 mod reclaim;
 mod report;
 mod restore;
+mod store;
 mod verify;
 
-use std::path::PathBuf;
-use std::sync::Arc;
-
-use chronik_base::io::disk::real::RealDisk;
-use chronik_base::io::rng::Rng;
-use chronik_client::units::Time;
-use chronik_config::{environment, load_store};
-use chronik_remote::backup::BackupError;
-use chronik_remote::store::{Store, StoreError};
 use clap::{Args, Subcommand};
 pub(super) use report::BackupReport;
+use store::StoreArgs;
 
 use super::Failure;
-use super::args::{GlobalArgs, parse_setting};
-use super::cluster::{AdminArgs, AdminSource, send_command};
+use super::admin_service::{AdminArgs, AdminSource, send_command};
+use super::args::GlobalArgs;
 use chronik_server::admin::proto::ResetObjectStorageRequest;
 
 #[derive(Debug, Args)]
@@ -55,33 +48,6 @@ enum BackupCommand {
     Reclaim(reclaim::ReclaimArgs),
     /// Forget all uploads, and back up everything again, after the nodes were given a new, empty prefix
     Reset(AdminArgs),
-}
-
-/// The object store's settings are those of a node: from the file, from `CHRONIK_*` environment variables
-/// and from these flags.
-#[derive(Debug, Args)]
-struct StoreArgs {
-    /// A node's file with settings, which names the object store; CHRONIK_* variables override it
-    #[arg(long, value_name = "FILE", env = "CHRONIK_CONFIG", hide_env = true)]
-    config: Option<PathBuf>,
-    /// Set one of the settings chronik.remote.*; may be repeated
-    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_setting)]
-    set: Vec<(String, String)>,
-}
-
-impl StoreArgs {
-    fn open(&self) -> Result<Store, Failure> {
-        let config = load_store(self.config.as_deref(), environment(), self.set.clone())
-            .map_err(|why| Failure::Usage(why.to_string()))?;
-        let config = config.ok_or_else(|| {
-            Failure::Usage(
-                "no object store is named: give a node's settings with --config FILE, or --set chronik.remote.url=URL"
-                    .to_owned(),
-            )
-        })?;
-        Store::open(&config, Arc::new(RealDisk), Rng::from_os())
-            .map_err(|why| Failure::Usage(why.to_string()))
-    }
 }
 
 impl BackupArgs {
@@ -134,21 +100,4 @@ async fn reset(admin: &AdminArgs, source: AdminSource, global: &GlobalArgs) -> R
             reset.timeline
         )
     })
-}
-
-impl From<BackupError> for Failure {
-    fn from(why: BackupError) -> Self {
-        Self::Failed(why.to_string())
-    }
-}
-
-impl From<StoreError> for Failure {
-    fn from(why: StoreError) -> Self {
-        Self::Failed(why.to_string())
-    }
-}
-
-/// A time in UTC, to the second.
-pub(super) fn format_time(ms: i64) -> String {
-    Time::from_ms(ms - ms % 1000).map_or_else(|| format!("{ms} ms"), |time| time.to_string())
 }

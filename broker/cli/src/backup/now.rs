@@ -5,9 +5,9 @@ use std::time::Duration;
 use chronik_client::units::{format_duration, parse_duration};
 use clap::Args;
 
-use super::BackupReport;
+use super::report::BackupReport;
+use crate::admin_service::{AdminArgs, AdminSource};
 use crate::args::GlobalArgs;
-use crate::cluster::{AdminArgs, AdminSource};
 use crate::{Failure, exit};
 use chronik_server::admin::backup_call_timeout;
 use chronik_server::admin::proto::CreateBackupRequest;

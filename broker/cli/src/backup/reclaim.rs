@@ -7,9 +7,9 @@ use chronik_server::admin::proto::ReclaimPrefixRequest;
 use clap::Args;
 use serde::Serialize;
 
-use super::BackupReport;
+use super::report::BackupReport;
+use crate::admin_service::{AdminArgs, AdminSource};
 use crate::args::GlobalArgs;
-use crate::cluster::{AdminArgs, AdminSource};
 use crate::{Failure, exit};
 
 #[derive(Debug, Args)]

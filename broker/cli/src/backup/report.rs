@@ -2,8 +2,7 @@
 
 use serde::Serialize;
 
-use super::format_time;
-use crate::output::{count_of, table};
+use crate::output::{count_of, format_time, table};
 use chronik_server::admin::proto;
 
 #[derive(Serialize)]

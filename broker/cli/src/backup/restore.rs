@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use chronik_base::io::printable::escape;
-use chronik_client::units::parse_duration;
+use chronik_client::units::{format_size, parse_duration};
 use chronik_server::admin::proto::{
     DescribeTopicRestoreRequest, RestoreLosses, RestoreTopicRequest, RestoreTopicResponse,
     SkipLostObjectsRequest,
@@ -16,15 +16,12 @@ use clap::Args;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::format_time;
 use crate::Failure;
+use crate::admin_service::{AdminArgs, AdminConnection, AdminSource, is_interrupted, send_command};
 use crate::args::{GlobalArgs, parse_setting};
-use crate::cluster::{
-    AdminArgs, AdminConnection, AdminSource, format_bytes, is_interrupted, send_command,
-};
 use crate::confirm::confirm;
 use crate::exit::note;
-use crate::output::{ActionResult, count_of};
+use crate::output::{ActionResult, count_of, format_time};
 
 /// The node may have to read all kept backups, and the offsets of groups in one.
 const SEARCH_TIMEOUT: Duration = Duration::from_mins(30);
@@ -131,7 +128,7 @@ impl Restored {
             self.backup,
             format_time(self.backup_time_ms),
             count_of(self.partitions.into(), "partition"),
-            format_bytes(self.bytes)
+            format_size(self.bytes)
         )];
         lines.extend(
             self.configs

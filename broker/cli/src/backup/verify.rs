@@ -3,15 +3,16 @@
 use std::collections::BTreeSet;
 
 use chronik_base::io::printable::escape;
+use chronik_client::units::format_size;
 use chronik_core::metadata::BackupId;
 use chronik_remote::backup::{self, Backup, Problem, VerifyDepth};
 use chronik_remote::store::Store;
 use clap::Args;
 use serde::Serialize;
 
-use super::{BackupReport, StoreArgs};
+use super::report::BackupReport;
+use super::store::StoreArgs;
 use crate::Failure;
-use crate::cluster::format_bytes;
 use crate::output::{Output, count_of};
 use crate::progress::byte_progress;
 use chronik_server::admin::describe_backup;
@@ -83,7 +84,7 @@ impl VerifyReport {
                 "indexes"
             },
             count_of(self.objects, "object"),
-            format_bytes(self.bytes),
+            format_size(self.bytes),
             match lost.len() {
                 0 => "no problems".to_owned(),
                 count => format!("{count} missing or damaged"),

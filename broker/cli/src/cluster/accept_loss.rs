@@ -4,10 +4,10 @@ use clap::{ArgGroup, Args};
 use serde::Serialize;
 use tonic::Code;
 
-use super::PartitionArg;
-use super::connect::{AdminConnection, send_command};
+use super::args::PartitionArg;
 use super::damage::{DamageRow, damage_rows};
 use crate::Failure;
+use crate::admin_service::{AdminConnection, send_command};
 use crate::confirm::confirm;
 use crate::exit::note;
 use crate::output::{Output, count_of};

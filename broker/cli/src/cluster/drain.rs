@@ -2,14 +2,15 @@
 
 use std::time::{Duration, Instant};
 
+use chronik_client::units::format_size;
 use clap::Args;
 use futures::{Stream, StreamExt};
 use indicatif::HumanDuration;
 use serde::Serialize;
 use tonic::{Code, Status};
 
-use super::connect::{AdminConnection, RECONNECT_TIMEOUT, send_command};
 use crate::Failure;
+use crate::admin_service::{AdminConnection, RECONNECT_TIMEOUT, send_command};
 use crate::output::Output;
 use crate::replica_moves::{MoveProgress, wait_unless_interrupted};
 use chronik_server::admin::proto::{Drain, DrainNodeRequest, DrainState, WatchDrainRequest};
@@ -74,18 +75,13 @@ impl DrainRow {
             ),
         };
         if let Some(bytes) = self.bytes_left {
-            text.extend([", ", &format_bytes(bytes)]);
+            text.extend([", ", &format_size(bytes)]);
         }
         if let Some(why) = &self.blocked {
             text.extend(["; ", why]);
         }
         text
     }
-}
-
-/// Bytes with a unit, such as `3.00 MiB`.
-pub(crate) fn format_bytes(bytes: u64) -> String {
-    indicatif::BinaryBytes(bytes).to_string()
 }
 
 pub(super) async fn run(
@@ -182,10 +178,10 @@ async fn next_update(
 fn details(drain: &Drain) -> String {
     let left = drain
         .bytes_left
-        .map(|bytes| format!(", {} to send", format_bytes(bytes)));
+        .map(|bytes| format!(", {} to send", format_size(bytes)));
     let rate = drain
         .bytes_per_second
-        .map(|rate| format!(" at {}/s", format_bytes(rate)));
+        .map(|rate| format!(" at {}/s", format_size(rate)));
     let seconds = drain
         .bytes_left
         .zip(drain.bytes_per_second)

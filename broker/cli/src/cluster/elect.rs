@@ -2,9 +2,10 @@
 
 use clap::Args;
 
-use super::connect::{AdminConnection, send_command};
-use super::{PartitionArg, print_partition_results};
+use super::args::PartitionArg;
+use super::partition_results::print_partition_results;
 use crate::Failure;
+use crate::admin_service::{AdminConnection, send_command};
 use crate::output::Output;
 use chronik_server::admin::proto::{ElectLeadersRequest, ElectionKind};
 

@@ -4,9 +4,9 @@ use clap::Subcommand;
 use serde::Serialize;
 use tonic::Code;
 
-use super::connect::{AdminConnection, send_command};
-use super::nodes::NodeArgs;
+use super::args::NodeArgs;
 use crate::Failure;
+use crate::admin_service::{AdminConnection, send_command};
 use crate::output::{Output, count_of};
 use chronik_server::admin::proto::SetMaintenanceRequest;
 

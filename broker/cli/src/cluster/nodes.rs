@@ -3,23 +3,17 @@
 use clap::Args;
 use serde::Serialize;
 
-use super::connect::{AdminConnection, send_command};
+use super::args::NodeArgs;
 use super::failover::describe_after_election;
-use super::print_partition_results;
+use super::partition_results::print_partition_results;
 use super::voters::{RaftGroupStatus, role_name};
 use crate::Failure;
+use crate::admin_service::{AdminConnection, send_command};
 use crate::output::{ActionResult, Output, cell_or_dash, table};
 use chronik_server::admin::proto::{
     CancelDrainRequest, FillNodesRequest, IsSafeToStopRequest, Node, Partition, RaftRole,
     RemoveNodeRequest,
 };
-
-#[derive(Debug, Clone, Copy, Args)]
-pub(super) struct NodeArgs {
-    /// Id of the node
-    #[arg(value_name = "NODE", value_parser = clap::value_parser!(i32).range(0..))]
-    pub(super) node: i32,
-}
 
 #[derive(Debug, Args)]
 pub(super) struct FillArgs {

@@ -3,12 +3,10 @@
 use std::time::Duration;
 
 use chronik_base::io::printable::escape;
-use chronik_client::units::format_duration;
+use chronik_client::units::{format_duration, format_size};
 use serde::Serialize;
 
-use super::drain::format_bytes;
-use crate::backup::format_time;
-use crate::output::count_of;
+use crate::output::{count_of, format_time};
 use chronik_server::admin::proto::{Backup, BackupHealth, ObjectStorage};
 
 #[derive(Serialize)]
@@ -92,8 +90,8 @@ impl ObjectStorageStatus {
         let mut lines = vec![format!(
             "object store {}: {} uploaded, {} waiting, {}",
             escape(&self.url),
-            format_bytes(self.remote_bytes),
-            format_bytes(self.pending_bytes),
+            format_size(self.remote_bytes),
+            format_size(self.pending_bytes),
             count_of(self.tiered_topics.into(), "tiered topic"),
         )];
         let scope = if self.backup_enabled {

@@ -5,16 +5,16 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use chronik_base::io::text::read_text_file;
-use chronik_client::units::parse_size;
+use chronik_client::units::{format_size, parse_size};
 use clap::{Args, Subcommand};
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 
-use super::connect::{AdminConnection, send_command};
-use super::drain::format_bytes;
+use super::args::PartitionArg;
 use super::failover::{self, describe, has_leader};
+use super::partition_results::print_partition_results;
 use super::voters::RaftGroupStatus;
-use super::{PartitionArg, print_partition_results};
+use crate::admin_service::{AdminConnection, send_command};
 use crate::output::{ActionResult, Output, join_ids};
 use crate::replica_moves::warn_of_fenced_targets;
 use crate::{Failure, exit};
@@ -99,7 +99,7 @@ pub(super) async fn run(
             send_command(connection.client.clone().set_throttle(request)).await?;
             let limit = bytes_per_second.map_or_else(
                 || "none".to_owned(),
-                |rate| format!("{}/s", format_bytes(rate)),
+                |rate| format!("{}/s", format_size(rate)),
             );
             out.print_results(&[ActionResult::new("changed", "throttle", limit)])
         }
@@ -209,7 +209,7 @@ impl MoveRow {
             join_ids(&self.replicas),
             join_ids(&self.adding),
             join_ids(&self.removing),
-            self.bytes_left.map_or_else(|| "?".to_owned(), format_bytes),
+            self.bytes_left.map_or_else(|| "?".to_owned(), format_size),
         ]
     }
 }

@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use chronik_client::units::parse_size;
+use chronik_client::units::{format_size, parse_size};
 use clap::Args;
 use futures::future::join_all;
 use indicatif::ProgressBar;
 use serde::Serialize;
 use tonic::{Code, Status};
 
-use super::connect::AdminConnection;
 use super::damage::{DamageRow, damage_rows, damage_table};
-use super::{failover, format_bytes};
+use super::failover;
 use crate::Failure;
+use crate::admin_service::AdminConnection;
 use crate::exit::status_text;
 use crate::output::{Output, count_of};
 use crate::progress::byte_progress;
@@ -86,7 +86,7 @@ impl NodeReport {
                 (_, damaged) => format!("{damaged} damaged"),
             };
             let replicas = count_of(self.replicas.into(), "replica");
-            let bytes = format_bytes(self.bytes);
+            let bytes = format_size(self.bytes);
             lines.push(format!("node {node}: {replicas}, {bytes}: {outcome}\n"));
         }
         let errors = self.errors.iter();

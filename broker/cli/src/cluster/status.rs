@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use chronik_base::io::printable::escape;
+use chronik_client::units::format_size;
 use serde::Serialize;
 use tonic::Status;
 
 use super::clocks::ClockRow;
-use super::connect::AdminConnection;
 use super::damage::{DamageRow, damage_rows, damage_table, scope_without_intact_copy};
-use super::drain::{DrainRow, format_bytes};
-use super::failover::{self, is_interrupted};
+use super::drain::DrainRow;
+use super::failover;
 use super::nodes::{NodeRow, nodes_table};
 use super::object_storage::ObjectStorageStatus;
 use super::reassign::{MoveRow, list_moves};
@@ -19,6 +19,7 @@ use super::rebuild::RebuildRow;
 use super::upgrade::available_version;
 use super::voters::{self, RaftGroupStatus};
 use crate::Failure;
+use crate::admin_service::{AdminConnection, is_interrupted};
 use crate::exit::{note, status_text};
 use crate::mirror::MirrorsStatus;
 use crate::output::{Output, cell_or_dash, count_of, join_ids, table};
@@ -274,7 +275,7 @@ fn to_text(status: &ClusterStatus) -> String {
     lines.extend(throttle.map(|rate| {
         format!(
             "replica moves are limited to {}/s per node",
-            format_bytes(rate)
+            format_size(rate)
         )
     }));
     let (nodes, metadata) = (

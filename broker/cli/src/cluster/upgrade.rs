@@ -2,9 +2,9 @@
 
 use serde::Serialize;
 
-use super::connect::{AdminArgs, AdminConnection, send_command};
 use super::voters::describe_cluster;
 use crate::Failure;
+use crate::admin_service::{AdminArgs, AdminConnection, send_command};
 use crate::output::Output;
 use chronik_server::admin::proto::{DescribeClusterResponse, SetClusterVersionRequest};
 

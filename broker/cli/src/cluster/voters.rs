@@ -3,10 +3,10 @@
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
-use super::connect::{AdminConnection, send_command};
+use super::args::NodeArgs;
 use super::failover::describe_after_election;
-use super::nodes::NodeArgs;
 use crate::Failure;
+use crate::admin_service::{AdminConnection, send_command};
 use crate::output::{ActionResult, Output, cell_or_dash, count_of, table};
 use chronik_server::admin::proto::{
     DemoteVoterRequest, DescribeClusterRequest, DescribeClusterResponse, PromoteVoterRequest,

@@ -8,7 +8,7 @@ use clap::Args;
 
 use super::args::TopicArgs;
 use super::session::Session;
-use crate::cluster::send_command;
+use crate::admin_service::send_command;
 use crate::output::{ActionResult, count_of};
 use crate::{Failure, exit};
 

@@ -9,7 +9,7 @@ use clap::Args;
 use super::args::{SPEC, SpecArgs, WaitArgs};
 use super::session::Session;
 use super::{catch_up, check};
-use crate::cluster::send_command;
+use crate::admin_service::send_command;
 use crate::output::{ActionResult, count_of};
 use crate::{Failure, exit};
 

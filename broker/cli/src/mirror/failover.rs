@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::args::TopicArgs;
 use super::rows::{Lag, TopicRow, lines, rows, topic_table};
 use super::session::Session;
-use crate::cluster::send_command;
+use crate::admin_service::send_command;
 use crate::output::count_of;
 use crate::{Failure, exit};
 

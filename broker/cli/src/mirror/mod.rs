@@ -22,8 +22,8 @@ pub(super) use status::MirrorsStatus;
 use tonic::Code;
 
 use super::Failure;
+use super::admin_service::{AdminArgs, AdminSource};
 use super::args::GlobalArgs;
-use super::cluster::{AdminArgs, AdminSource};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\

@@ -7,8 +7,10 @@ use chronik_client::NetworkClient;
 use chronik_mirror::proto::{DescribeMirrorsRequest, DescribeMirrorsResponse, Mirror};
 use tonic::{Code, Status};
 
+use crate::admin_service::{
+    AdminConnection, MirrorsServiceClient, RECONNECT_TIMEOUT, is_interrupted,
+};
 use crate::args::GlobalArgs;
-use crate::cluster::{AdminConnection, MirrorsServiceClient, RECONNECT_TIMEOUT, is_interrupted};
 use crate::confirm::confirm;
 use crate::output::Output;
 use crate::{Failure, exit};

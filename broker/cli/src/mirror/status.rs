@@ -9,7 +9,7 @@ use tonic::{Code, Status};
 
 use super::rows::{Lag, phase_name};
 use super::session::request_for;
-use crate::cluster::AdminConnection;
+use crate::admin_service::AdminConnection;
 use crate::output::count_of;
 
 /// The status of a cluster is needed most when nodes hang, and must not wait long for their lag.

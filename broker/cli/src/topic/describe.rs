@@ -7,7 +7,7 @@ use std::sync::Arc;
 use chronik_base::io::printable::escape;
 use chronik_client::admin::{self, ConfigResource, LogSize};
 use chronik_client::offsets::{OffsetSpec, list_offsets_of_led, list_stable_offsets_of_led};
-use chronik_client::units::format_size;
+use chronik_client::units::compact_size;
 use chronik_client::{ClientError, NetworkClient, TopicMetadata};
 use chronik_protocol::ErrorCode;
 use clap::Args;
@@ -275,7 +275,7 @@ fn partition_table(rows: &[PartitionRow], with_size: bool, is_terminal: bool) ->
             cell_or_dash(row.start_offset),
             cell_or_dash(row.end_offset),
         ];
-        cells.extend(with_size.then(|| cell_or_dash(row.size.map(|it| format_size(it.bytes)))));
+        cells.extend(with_size.then(|| cell_or_dash(row.size.map(|it| compact_size(it.bytes)))));
         cells.extend(with_stable.then(|| cell_or_dash(row.last_stable_offset)));
         if with_tiers {
             cells.extend([row.local_start_offset, row.remote_end_offset].map(cell_or_dash));

@@ -5,7 +5,7 @@ mod describe;
 mod reassign;
 
 use chronik_client::admin::{self, ConfigResource, LogSize, TopicSpec};
-use chronik_client::units::format_size;
+use chronik_client::units::compact_size;
 use chronik_client::{ClientError, NetworkClient, TopicMetadata};
 use chronik_core::metadata::deletion_protection::DELETION_PROTECTION;
 use chronik_protocol::ErrorCode;
@@ -193,9 +193,9 @@ async fn list_topics(args: ListArgs, global: &GlobalArgs) -> Result<(), Failure>
             topic.id.clone(),
         ];
         if args.size {
-            cells.push(cell_or_dash(topic.size.map(|it| format_size(it.bytes))));
+            cells.push(cell_or_dash(topic.size.map(|it| compact_size(it.bytes))));
             cells.push(cell_or_dash(
-                topic.size.map(|it| format_size(it.disk_bytes)),
+                topic.size.map(|it| compact_size(it.disk_bytes)),
             ));
         }
         cells

@@ -15,8 +15,8 @@ use serde::Serialize;
 use tonic::Status;
 
 use super::access::{Access, AccessArgs};
+use super::admin_service::send_command;
 use super::args::GlobalArgs;
-use super::cluster::send_command;
 use super::delete::delete_each;
 use super::output::ActionResult;
 use super::{Failure, exit};

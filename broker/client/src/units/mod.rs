@@ -236,18 +236,32 @@ fn size_unit(unit: &str) -> Result<u64, UnitError> {
     Err(UnitError::Size)
 }
 
-/// A size, rounded to one decimal: `512B`, `1.5KiB`, `10GiB`. It has no space, so that it is one
-/// field of a table.
-pub fn format_size(bytes: u64) -> String {
-    let mut size = format!("{bytes}B");
-    for (power, prefix) in (1..).zip(SIZE_PREFIXES) {
-        let unit = 1024_u64.pow(power);
-        if bytes >= unit {
-            let number = format!("{:.1}", bytes as f64 / unit as f64);
-            size = format!("{}{prefix}iB", number.trim_end_matches(".0"));
-        }
+/// The largest power of 1024 that a size reaches: its bytes, and its name.
+pub fn binary_unit(bytes: u64) -> (u64, &'static str) {
+    const NAMES: [&str; 7] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
+    let power = bytes.checked_ilog(1024).unwrap_or(0);
+    (1024_u64.pow(power), NAMES[power as usize])
+}
+
+/// The number and the unit of a size, as commands and the console show it.
+pub fn size_parts(bytes: u64) -> (String, &'static str) {
+    match binary_unit(bytes) {
+        (1, name) => (bytes.to_string(), name),
+        (unit, name) => (format!("{:.2}", bytes as f64 / unit as f64), name),
     }
-    size
+}
+
+/// A size: `512 B`, `3.28 MiB`, `10.00 GiB`.
+pub fn format_size(bytes: u64) -> String {
+    let (number, unit) = size_parts(bytes);
+    format!("{number} {unit}")
+}
+
+/// The same figure as one word, as it is typed: `512B`, `3.28MiB`, `10GiB`. It is for settings, and for
+/// tables in which scripts count on one field.
+pub fn compact_size(bytes: u64) -> String {
+    let (number, unit) = size_parts(bytes);
+    format!("{}{unit}", number.trim_end_matches(".00"))
 }
 
 /// What a setting or a quota counts. Kafka's names say it.
@@ -299,7 +313,7 @@ pub fn readable_setting(name: &str, value: &str) -> Option<String> {
         .ok()
         .filter(|it| (1..i64::MAX as u64).contains(it))?;
     Some(match SettingUnit::of(name)? {
-        SettingUnit::Bytes => format_size(number),
+        SettingUnit::Bytes => compact_size(number),
         SettingUnit::Time(_, ms) => format_duration(Duration::from_millis(number.checked_mul(ms)?)),
     })
 }

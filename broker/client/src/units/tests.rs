@@ -82,8 +82,21 @@ fn a_size_has_powers_of_1000_or_of_1024() {
     ] {
         assert_eq!(parse_size(text), size, "{text}");
     }
-    let formatted = [0, 1023, 1536, 10 << 30].map(format_size);
-    assert_eq!(formatted, ["0B", "1023B", "1.5KiB", "10GiB"]);
+}
+
+#[test]
+fn a_size_has_the_same_figure_in_both_forms() {
+    for (bytes, size, compact) in [
+        (0, "0 B", "0B"),
+        (1000, "1000 B", "1000B"),
+        (1024, "1.00 KiB", "1KiB"),
+        (3_440_000, "3.28 MiB", "3.28MiB"),
+        (10 << 30, "10.00 GiB", "10GiB"),
+        (u64::MAX, "16.00 EiB", "16EiB"),
+    ] {
+        assert_eq!(format_size(bytes), size);
+        assert_eq!(compact_size(bytes), compact);
+    }
 }
 
 #[test]

@@ -6,21 +6,15 @@ mod tests;
 
 use std::time::Duration;
 
-use chronik_base::io::grpc::innermost;
-use chronik_client::ClientError;
 use futures::future::select_all;
 use tokio::time::{Instant, sleep, timeout_at};
-use tonic::{Code, Status};
+use tonic::Status;
 
-use super::connect::AdminConnection;
 use crate::Failure;
+use crate::admin_service::{
+    AdminConnection, ELECTION_POLL_INTERVAL, ELECTION_TIMEOUT, is_interrupted,
+};
 use chronik_server::admin::proto::{DescribeClusterRequest, DescribeClusterResponse};
-
-/// How long a command waits for a leader. A stopping leader tries for 1 s to hand over, and an election
-/// begins within 1 s. That leaves time for two more, and still reports a lost majority soon.
-const ELECTION_TIMEOUT: Duration = Duration::from_secs(4);
-/// The pause before a node is asked again.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs `query` at the connected node. If that node goes away, or its answer is not `is_complete`, runs it
 /// again at the first of the given addresses whose node knows a leader. If none does in time, the result is
@@ -61,7 +55,7 @@ async fn connect_to_informed_node(connection: &AdminConnection) -> AdminConnecti
     let polls = connection.addresses().map(|address| {
         Box::pin(async move {
             loop {
-                sleep(POLL_INTERVAL).await;
+                sleep(ELECTION_POLL_INTERVAL).await;
                 // A node that can't be reached knows no leader either.
                 if let Ok((other, node)) = connection.connect_to(address).await
                     && node.leader.is_some()
@@ -72,16 +66,6 @@ async fn connect_to_informed_node(connection: &AdminConnection) -> AdminConnecti
         })
     });
     select_all(polls).await.0
-}
-
-/// Whether a request failed because its node is starting or stopping, or the connection broke.
-pub(crate) fn is_interrupted(status: &Status) -> bool {
-    let is_transport_error = innermost(status).is_some();
-    is_transport_error
-        || matches!(
-            status.code(),
-            Code::Unavailable | Code::Cancelled | Code::Unknown
-        )
 }
 
 /// Describes the cluster. The description has no leader only if none was elected in time.
@@ -102,19 +86,4 @@ pub(super) async fn describe(
 
 pub(super) fn has_leader(cluster: &DescribeClusterResponse) -> bool {
     cluster.raft.as_ref().is_some_and(|it| it.leader.is_some())
-}
-
-/// Repeats a Kafka request that needs the leader of the metadata, until one is elected or the time is up.
-pub(super) async fn ask_broker<T>(
-    request: impl AsyncFn() -> Result<T, ClientError>,
-) -> Result<T, ClientError> {
-    let deadline = Instant::now() + ELECTION_TIMEOUT;
-    loop {
-        match request().await {
-            Err(why) if why.is_retriable() && Instant::now() < deadline => {
-                sleep(POLL_INTERVAL).await;
-            }
-            outcome => return outcome,
-        }
-    }
 }

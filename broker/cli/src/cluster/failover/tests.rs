@@ -11,14 +11,14 @@ use chronik_base::io::net::Network as _;
 use chronik_base::io::net::real::RealNetwork;
 use chronik_base::timeouts::TimeoutScale;
 use chronik_mirror::proto::{DescribeMirrorsRequest, DescribeMirrorsResponse};
-use chronik_protocol::ErrorCode;
 use serde_json::{Value, json};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::server::{Grpc, UnaryService};
 use tonic_prost::ProstCodec;
 
 use super::*;
-use crate::cluster::{AdminArgs, reassign, status};
+use crate::admin_service::AdminArgs;
+use crate::cluster::{reassign, status};
 use chronik_server::admin::proto::{
     DescribeNodeRequest, DescribeNodeResponse, ListReassignmentsRequest, ListReassignmentsResponse,
     ListUnhealthyPartitionsRequest, ListUnhealthyPartitionsResponse, RaftGroup,
@@ -227,7 +227,13 @@ async fn without_a_majority_the_answer_is_what_a_remaining_node_knows() {
         [&remaining.address, &stopping.address],
     ] {
         let connection = connect(&addresses).await;
-        let cluster = read_within(POLL_INTERVAL * 2, &connection, describe, has_leader).await;
+        let cluster = read_within(
+            ELECTION_POLL_INTERVAL * 2,
+            &connection,
+            describe,
+            has_leader,
+        )
+        .await;
         let cluster = cluster.expect("a description");
         assert_eq!((cluster.answered_by, has_leader(&cluster)), (1, false));
     }
@@ -243,33 +249,4 @@ async fn a_refusal_is_not_repeated() {
     let refused = describe_after_election(&connect(&[&node.address]).await).await;
     assert_eq!(refused.expect_err("refused").to_string(), "not allowed");
     assert_eq!(node.requests.load(Ordering::SeqCst), 2);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_broker_is_asked_until_it_knows_a_leader_or_the_time_is_up() {
-    let second = Duration::from_secs(1);
-    for (code, fails_for, waited) in [
-        (ErrorCode::NotLeaderOrFollower, second, second),
-        (
-            ErrorCode::NotLeaderOrFollower,
-            second * 60,
-            ELECTION_TIMEOUT,
-        ),
-        (
-            ErrorCode::ClusterAuthorizationFailed,
-            second,
-            Duration::ZERO,
-        ),
-    ] {
-        let started = Instant::now();
-        let outcome = ask_broker(async || {
-            if started.elapsed() < fails_for {
-                return Err(ClientError::refused("ask", code.code(), None));
-            }
-            Ok(())
-        })
-        .await;
-        assert_eq!(started.elapsed(), waited);
-        assert_eq!(outcome.is_ok(), waited == fails_for);
-    }
 }

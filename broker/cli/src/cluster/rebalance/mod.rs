@@ -10,8 +10,8 @@ pub(super) use report::RebalanceRow;
 use report::Report;
 use tonic::{Code, Response, Status};
 
-use super::connect::{AdminConnection, RECONNECT_TIMEOUT};
 use crate::Failure;
+use crate::admin_service::{AdminConnection, RECONNECT_TIMEOUT};
 use crate::args::GlobalArgs;
 use crate::output::OutputFormat;
 use crate::replica_moves::{MoveProgress, wait_unless_interrupted};

@@ -1,9 +1,9 @@
 //! The output of `chronik cluster rebalance`: a plan, and the progress of a rebalance.
 
 use chronik_base::io::printable::escape;
+use chronik_client::units::format_size;
 use serde::Serialize;
 
-use super::super::drain::format_bytes;
 use crate::output::{cell_or_dash, count_of, join_ids, table};
 use chronik_server::admin::proto::{
     HoldReason, MoveKind, NodeBalance, NodeLoad, Rebalance, RebalanceHold, RebalanceMove,
@@ -133,9 +133,9 @@ impl NodeRow {
         vec![
             self.node.to_string(),
             cell_or_dash(self.rack.as_ref()),
-            change(&|it| format_bytes(it.disk_bytes)),
+            change(&|it| format_size(it.disk_bytes)),
             change(&|it| cell_or_dash(used_percent(it))),
-            change(&|it| format_bytes(it.bytes_in_per_second + it.bytes_out_per_second)),
+            change(&|it| format_size(it.bytes_in_per_second + it.bytes_out_per_second)),
             change(&|it| it.leaders.to_string()),
             change(&|it| it.replicas.to_string()),
         ]
@@ -201,7 +201,7 @@ impl MoveRow {
             self.kind.to_owned(),
             join_ids(&self.from),
             join_ids(&self.to),
-            format_bytes(self.bytes),
+            format_size(self.bytes),
         ]
     }
 }
@@ -290,7 +290,7 @@ impl RebalanceRow {
         let skipped = (self.moves_skipped > 0).then(|| format!(", {} skipped", self.moves_skipped));
         let left = self.is_running().then(|| {
             let (left, throttle) = (self.bytes_left, self.throttle_bytes_per_second);
-            let (left, throttle) = (format_bytes(left), format_bytes(throttle));
+            let (left, throttle) = (format_size(left), format_size(throttle));
             format!(", {left} to copy at up to {throttle}/s per node")
         });
         let hold = (self.hold.as_ref()).map(|hold| format!("; on hold: {}", hold.message));

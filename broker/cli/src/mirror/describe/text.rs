@@ -2,12 +2,11 @@
 
 use chronik_base::io::printable::escape;
 
-use crate::backup::format_time;
 use crate::mirror::rows::{
     FindingRow, GroupRow, MirrorRow, PartitionRow, PromotionRow, TopicRow, lag_time, lines,
     topic_table,
 };
-use crate::output::{cell_or_dash, count_of, table};
+use crate::output::{cell_or_dash, count_of, format_time, table};
 
 /// Without `--partitions`, so many partitions with a problem are listed.
 const MAX_PARTITIONS: usize = 20;

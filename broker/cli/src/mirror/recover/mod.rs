@@ -20,7 +20,7 @@ use serde::Serialize;
 use super::args::TopicArgs;
 use super::progress::StatusLine;
 use super::session::{Session, request_for};
-use crate::cluster::send_command;
+use crate::admin_service::send_command;
 use crate::output::{cell_or_dash, count_of, table};
 use crate::{Failure, exit};
 

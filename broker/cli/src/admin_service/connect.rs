@@ -31,6 +31,11 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(100);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to try other nodes after the connection was lost.
 pub(crate) const RECONNECT_TIMEOUT: Duration = Duration::from_mins(1);
+/// How long a command waits for a leader. A stopping leader tries for 1 s to hand over, and an election
+/// begins within 1 s. That leaves time for two more, and still reports a lost majority soon.
+pub(crate) const ELECTION_TIMEOUT: Duration = Duration::from_secs(4);
+/// The pause before a node is asked for the leader again.
+pub(crate) const ELECTION_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// After this time, the user sees what a command waits for.
 const REPORT_WAIT_AFTER: Duration = Duration::from_secs(2);
 /// The maximum size of a response: a list of 100,000 partitions fits.
@@ -224,12 +229,12 @@ impl AdminConnection {
     }
 
     /// The given addresses. There is at least one.
-    pub(super) fn addresses(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = &str> {
         self.args.addresses()
     }
 
     /// Connects to a node with the same credentials. Also returns what the node says about itself.
-    pub(super) async fn connect_to(
+    pub(crate) async fn connect_to(
         &self,
         address: &str,
     ) -> Result<(Self, DescribeNodeResponse), Status> {
@@ -237,7 +242,7 @@ impl AdminConnection {
     }
 
     /// The addresses that can't be reached from here, each with the reason.
-    pub(super) async fn unreachable_addresses(
+    pub(crate) async fn unreachable_addresses(
         &self,
         addresses: impl Iterator<Item = &str>,
     ) -> Vec<String> {
@@ -262,6 +267,16 @@ pub(crate) async fn send_command<T>(
         "still waiting for the cluster; `chronik cluster voters` shows whether it has a leader and how far the voters are",
     );
     Ok(response.await?.into_inner())
+}
+
+/// Whether a request failed because its node is starting or stopping, or the connection broke.
+pub(crate) fn is_interrupted(status: &Status) -> bool {
+    let is_transport_error = innermost(status).is_some();
+    is_transport_error
+        || matches!(
+            status.code(),
+            Code::Unavailable | Code::Cancelled | Code::Unknown
+        )
 }
 
 /// Why a connection failed. A node that answers but is not ready, for example while it starts,

@@ -1,14 +1,13 @@
 //! Finds the admin service of the cluster that `--bootstrap` names. The default admin address may
 //! belong to another cluster.
 
-use chronik_client::DEFAULT_BOOTSTRAP;
 use chronik_client::admin::voter_addresses;
+use chronik_client::{ClientError, DEFAULT_BOOTSTRAP};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
+use tokio::time::{Instant, sleep};
 
-use super::AdminArgs;
-use super::connect::AdminConnection;
-use super::failover::ask_broker;
+use super::connect::{AdminArgs, AdminConnection, ELECTION_POLL_INTERVAL, ELECTION_TIMEOUT};
 use crate::address_flags::DEFAULT_ADMIN_ADDRESS;
 use crate::args::GlobalArgs;
 use crate::{Failure, exit};
@@ -82,8 +81,54 @@ impl AdminSource {
     }
 }
 
+/// Repeats a Kafka request that needs the leader of the metadata, until one is elected or the time is up.
+async fn ask_broker<T>(
+    request: impl AsyncFn() -> Result<T, ClientError>,
+) -> Result<T, ClientError> {
+    let deadline = Instant::now() + ELECTION_TIMEOUT;
+    loop {
+        match request().await {
+            Err(why) if why.is_retriable() && Instant::now() < deadline => {
+                sleep(ELECTION_POLL_INTERVAL).await;
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+/// Refuses `--bootstrap` with the address of another machine beside an `--admin` without an address. The
+/// command would go to the admin service on this machine, which may belong to another cluster.
+pub(crate) fn check_address(matches: &ArgMatches) -> Result<(), Failure> {
+    let Some(("user" | "acl", arguments)) = matches.subcommand() else {
+        return Ok(());
+    };
+    let source = |name: &str| arguments.value_source(name);
+    let has_default_admin = source("admin").is_some()
+        && arguments.get_one::<String>("admin").is_none()
+        && std::env::var_os("CHRONIK_ADMIN").is_none();
+    let is_remote = |addresses: &String| {
+        let mut addresses = addresses.split(',').map(str::trim);
+        addresses.any(|it| {
+            !["localhost:", "127.0.0.1:", "[::1]:"]
+                .iter()
+                .any(|here| it.starts_with(here))
+        })
+    };
+    if source("bootstrap") == Some(ValueSource::CommandLine)
+        && has_default_admin
+        && arguments.get_one("bootstrap").is_some_and(is_remote)
+    {
+        return Err(Failure::Usage("--admin does not use --bootstrap: give the address of an admin service, --admin HOST:9391".to_owned()));
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use chronik_protocol::ErrorCode;
+
     use super::*;
 
     #[tokio::test]
@@ -142,6 +187,50 @@ mod tests {
             let matches = crate::command().try_get_matches_from(words).expect("valid");
             let cluster = matches.subcommand_matches("cluster").expect("it is given");
             assert_eq!(AdminSource::of(cluster), source, "{arguments}");
+        }
+    }
+
+    #[test]
+    fn the_address_of_another_cluster_is_not_ignored() {
+        let check = |arguments: &str| {
+            let arguments = arguments.split(' ');
+            let matches = crate::command().try_get_matches_from(arguments);
+            check_address(&matches.expect("valid")).is_ok()
+        };
+        assert!(!check("chronik user list --bootstrap prod:9092 --admin"));
+        assert!(check("chronik user list --bootstrap prod:9092"));
+        assert!(check(
+            "chronik acl list --bootstrap prod:9092 --admin prod:9391"
+        ));
+        assert!(check("chronik topic list --bootstrap prod:9092"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_broker_is_asked_until_it_knows_a_leader_or_the_time_is_up() {
+        let second = Duration::from_secs(1);
+        for (code, fails_for, waited) in [
+            (ErrorCode::NotLeaderOrFollower, second, second),
+            (
+                ErrorCode::NotLeaderOrFollower,
+                second * 60,
+                ELECTION_TIMEOUT,
+            ),
+            (
+                ErrorCode::ClusterAuthorizationFailed,
+                second,
+                Duration::ZERO,
+            ),
+        ] {
+            let started = Instant::now();
+            let outcome = ask_broker(async || {
+                if started.elapsed() < fails_for {
+                    return Err(ClientError::refused("ask", code.code(), None));
+                }
+                Ok(())
+            })
+            .await;
+            assert_eq!(started.elapsed(), waited);
+            assert_eq!(outcome.is_ok(), waited == fails_for);
         }
     }
 }
