@@ -89,8 +89,8 @@ class Shop:
             self.cluster.post("/acl/create", principal=user, operation=operation, resource_type=kind, name=name)
         denial = {"permission": "DENY", "operation": "ALL", "resource_type": "TOPIC", "pattern": "PREFIXED"}
         self.cluster.post("/acl/create", principal="intern", name="payments", **denial)
-        self.cluster.post("/quota/set", user="web", producer_byte_rate="20MB")
-        self.cluster.post("/quota/set", user="<default>", consumer_byte_rate="50MB", request_percentage=200)
+        self.cluster.post("/quota/set", user="web", producer_byte_rate="20MiB")
+        self.cluster.post("/quota/set", user="<default>", consumer_byte_rate="50MiB", request_percentage=200)
 
     def join(self, group: str, index: int) -> Member:
         topics, _, protocol, rate = GROUPS[group]

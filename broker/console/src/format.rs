@@ -1,5 +1,6 @@
 //! Numbers, sizes, durations and times as the pages show them.
 
+use chronik_client::units::size_parts;
 use jiff::Timestamp;
 
 /// Stands for a figure that is not known, which is not the same as 0.
@@ -16,31 +17,23 @@ pub(crate) enum Unit {
 }
 
 impl Unit {
-    /// The number with three digits, and its unit.
+    /// The number and its unit. Sizes are shown as in commands, and other numbers with three digits.
     pub(crate) fn parts(self, value: f64) -> (String, String) {
-        const BYTES: [&str; 6] = ["B", "kB", "MB", "GB", "TB", "PB"];
         const COUNTS: [&str; 5] = ["", "k", "M", "G", "T"];
-        let prefixes: &[&str] = match self {
-            Self::Bytes | Self::BytesPerSecond => &BYTES,
-            Self::Count | Self::PerSecond => &COUNTS,
-            Self::Milliseconds => &["ms", "s"],
+        let size = |per: &str| {
+            let (number, unit) = size_parts(value.round() as u64);
+            (number, format!("{unit}{per}"))
         };
-        let (mut scaled, mut prefix) = (value, "");
-        for (index, next) in prefixes.iter().enumerate() {
-            if index > 0 {
-                if scaled < 999.5 {
-                    break;
-                }
-                scaled /= 1000.0;
-            }
-            prefix = next;
-        }
-        let digits = three_digits(scaled);
+        let count = |unit: &str| {
+            let (digits, prefix) = in_thousands(value, &COUNTS);
+            (format!("{digits}{prefix}"), unit.to_owned())
+        };
         match self {
-            Self::Bytes | Self::Milliseconds => (digits, prefix.to_owned()),
-            Self::BytesPerSecond => (digits, format!("{prefix}/s")),
-            Self::Count => (format!("{digits}{prefix}"), String::new()),
-            Self::PerSecond => (format!("{digits}{prefix}"), "/s".to_owned()),
+            Self::Bytes => size(""),
+            Self::BytesPerSecond => size("/s"),
+            Self::Count => count(""),
+            Self::PerSecond => count("/s"),
+            Self::Milliseconds => in_thousands(value, &["ms", "s"]),
         }
     }
 
@@ -54,6 +47,16 @@ impl Unit {
             _ => format!("{number} {unit}"),
         }
     }
+}
+
+/// Three digits, and one of the units, each of which is 1000 times the one before it.
+fn in_thousands(mut value: f64, units: &[&str]) -> (String, String) {
+    let mut index = 0;
+    while value >= 999.5 && index + 1 < units.len() {
+        value /= 1000.0;
+        index += 1;
+    }
+    (three_digits(value), units[index].to_owned())
 }
 
 fn three_digits(value: f64) -> String {
@@ -142,12 +145,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_have_three_digits() {
+    fn sizes_are_shown_as_in_commands() {
+        assert_eq!(size(3_440_000_u64), "3.28 MiB");
         let rate = |value| Unit::BytesPerSecond.show(value);
         assert_eq!(rate(0.0), "0 B/s");
-        assert_eq!(rate(999.4), "999 B/s");
-        assert_eq!(rate(999.6), "1.00 kB/s");
-        assert_eq!(rate(12_345_678.0), "12.3 MB/s");
+        assert_eq!(rate(1023.4), "1023 B/s");
+        assert_eq!(rate(1023.6), "1.00 KiB/s");
+        assert_eq!(rate(12_345_678.0), "11.77 MiB/s");
+    }
+
+    #[test]
+    fn other_figures_have_three_digits() {
+        assert_eq!(Unit::Count.show(999.4), "999");
+        assert_eq!(Unit::Count.show(999.6), "1.00k");
+        assert_eq!(Unit::Count.show(12_345_678.0), "12.3M");
         assert_eq!(Unit::PerSecond.show(1234.0), "1.23k/s");
         assert_eq!(Unit::Milliseconds.show(2_500_000.0), "2500 s");
         assert_eq!(Unit::Count.show(None), UNKNOWN);

@@ -1,5 +1,6 @@
 //! Charts of the history that the nodes keep, as SVG. The script adds the cursor.
 
+use chronik_client::units::binary_unit;
 use maud::{Html, html};
 
 use super::table::list_url;
@@ -130,7 +131,7 @@ fn legend(lines: &[Line]) -> Html {
 
 fn drawing(title: &str, unit: Unit, history: &History, lines: &[Line], marks: &[Mark]) -> Html {
     let highest = highest(lines.iter().flat_map(|it| &it.values));
-    let top = round_up(highest.unwrap_or(0.0));
+    let top = axis_top(unit, highest.unwrap_or(0.0));
     let last = (history.points.len() as i64 - 1).max(1);
     let length_ms = (last * history.step_ms).max(1);
     let time = |(index, point): (usize, &Option<Point>)| {
@@ -226,6 +227,18 @@ fn colour(index: usize) -> String {
 
 fn highest<'a>(values: impl IntoIterator<Item = &'a Option<f64>>) -> Option<f64> {
     values.into_iter().flatten().copied().reduce(f64::max)
+}
+
+/// The end of an axis. That of a size is round in the unit of its label.
+fn axis_top(unit: Unit, highest: f64) -> f64 {
+    match unit {
+        Unit::Bytes | Unit::BytesPerSecond => {
+            let scale = binary_unit(highest as u64).0 as f64;
+            let top = round_up(highest / scale);
+            scale * if top < 1000.0 { top } else { 1024.0 }
+        }
+        Unit::Count | Unit::PerSecond | Unit::Milliseconds => round_up(highest),
+    }
 }
 
 /// The next round number whose half is round too.
@@ -328,7 +341,14 @@ mod tests {
 
     #[test]
     fn the_labels_of_an_axis_are_round() {
-        assert_eq!(axis_label(Unit::BytesPerSecond, 1_500_000.0), "1.5 MB/s");
+        let labels = |highest| {
+            let top = axis_top(Unit::BytesPerSecond, highest);
+            [top, top / 2.0].map(|it| axis_label(Unit::BytesPerSecond, it))
+        };
+        assert_eq!(labels(0.0), ["2 B/s", "1 B/s"]);
+        assert_eq!(labels(264_000.0), ["300 KiB/s", "150 KiB/s"]);
+        assert_eq!(labels(1_040_000.0), ["1 MiB/s", "512 KiB/s"]);
+        assert_eq!(labels(3_000_000.0), ["3 MiB/s", "1.5 MiB/s"]);
         assert_eq!(axis_label(Unit::Count, 100.0), "100");
         let times = time_labels(70_000, 200_000);
         assert_eq!(

@@ -32,12 +32,12 @@ const LIMITS: [(QuotaKey, &str, &str); 5] = [
     (
         QuotaKey::ProducerByteRate,
         "Produce",
-        "Per second, such as 10MB",
+        "Per second, such as 10MiB",
     ),
     (
         QuotaKey::ConsumerByteRate,
         "Consume",
-        "Per second, such as 10MB",
+        "Per second, such as 10MiB",
     ),
     (
         QuotaKey::RequestPercentage,
