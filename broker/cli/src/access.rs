@@ -12,14 +12,20 @@ use super::Failure;
 use super::address_flags::DEFAULT_ADMIN_ADDRESS;
 use super::admin_port;
 use super::admin_service::AdminArgs;
-use super::args::{GlobalArgs, parse_addresses};
+use super::args::{CLIENT_OPTIONS, GlobalArgs, parse_addresses};
 use chronik_server::admin::AdminServiceClient;
 
 #[derive(Debug, Args)]
 pub(super) struct AccessArgs {
     /// Use the gRPC port of a node instead of --bootstrap; it needs no login, and ACLs do not apply
     /// to it (without an address: CHRONIK_ADMIN, or localhost:9391)
-    #[arg(long, global = true, value_name = "HOST:PORT[,…]", value_parser = parse_addresses)]
+    #[arg(
+        long,
+        global = true,
+        value_name = "HOST:PORT[,…]",
+        help_heading = CLIENT_OPTIONS,
+        value_parser = parse_addresses
+    )]
     #[expect(clippy::option_option, reason = "the flag's value is optional")]
     admin: Option<Option<String>>,
     /// With --admin: directory with ca.crt, tls.crt and tls.key of a node or an operator; required if
@@ -29,7 +35,8 @@ pub(super) struct AccessArgs {
         global = true,
         value_name = "DIR",
         env = "CHRONIK_TLS_DIR",
-        hide_env = true
+        hide_env = true,
+        help_heading = CLIENT_OPTIONS
     )]
     tls_dir: Option<PathBuf>,
 }

@@ -19,6 +19,9 @@ use super::address_flags::{bootstrap_flag, command_config_flag};
 use super::output::{Output, OutputFormat};
 use super::{Failure, exit};
 
+/// The heading in the help of the flags that say how to reach a cluster.
+pub(super) const CLIENT_OPTIONS: &str = "Client options";
+
 /// The flags that every command accepts.
 #[derive(Args)]
 pub(super) struct GlobalArgs {
@@ -33,6 +36,7 @@ pub(super) struct GlobalArgs {
         default_value = DEFAULT_BOOTSTRAP,
         env = "CHRONIK_BOOTSTRAP",
         hide_env = true,
+        help_heading = CLIENT_OPTIONS,
         value_parser = parse_addresses
     )]
     bootstrap: String,
@@ -46,11 +50,20 @@ pub(super) struct GlobalArgs {
         global = true,
         value_name = "FILE",
         env = "CHRONIK_COMMAND_CONFIG",
-        hide_env = true
+        hide_env = true,
+        help_heading = CLIENT_OPTIONS
     )]
     command_config: Option<PathBuf>,
     /// Output format
-    #[arg(long, global = true, value_name = "FORMAT", value_enum, default_value_t = OutputFormat::Table)]
+    #[arg(
+        long,
+        global = true,
+        value_name = "FORMAT",
+        value_enum,
+        default_value_t = OutputFormat::Table,
+        // After the command's own flags.
+        display_order = 100
+    )]
     pub(super) output: OutputFormat,
     #[arg(skip)]
     properties: OnceLock<Properties>,

@@ -48,7 +48,7 @@ use address_flags::AddressFlags;
 use admin_service::AdminSource;
 use args::GlobalArgs;
 use clap::parser::ValueSource;
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand};
 pub use exit::Failure;
 use futures::future::LocalBoxFuture;
 
@@ -177,7 +177,27 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
 /// The definition of the whole command line. [`run`] parses with it, and the completions and the reference
 /// are generated from it.
 fn command() -> clap::Command {
-    Cli::command()
+    let command = Cli::command();
+    let flags: Vec<Arg> = command.get_arguments().cloned().collect();
+    command.mut_subcommands(|subcommand| {
+        // A command's own copy of a global flag takes the place of the inherited one.
+        let ignored = ignored_flags(subcommand.get_name());
+        let hidden = flags
+            .iter()
+            .filter(|it| ignored.contains(&it.get_id().as_str()));
+        subcommand.args(hidden.map(|it| it.clone().hide(true)))
+    })
+}
+
+/// The global flags that a command accepts, but does not use. Its help leaves them out.
+fn ignored_flags(command: &str) -> &'static [&'static str] {
+    match command {
+        "start" | "dev" | "certificate" | "completions" | "man" => {
+            &["bootstrap", "command_config", "output"]
+        }
+        "dump" | "verify" | "recover-quorum" | "version" => &["bootstrap", "command_config"],
+        _ => &[],
+    }
 }
 
 fn dispatch(Cli { global, command }: Cli) -> Result<(), Failure> {
@@ -243,6 +263,48 @@ mod tests {
     #[test]
     fn the_command_line_is_consistent() {
         command().debug_assert();
+    }
+
+    fn help(arguments: &str) -> String {
+        let line = format!("chronik {arguments} --help");
+        let shown = command().try_get_matches_from(line.split(' '));
+        shown.expect_err("help ends the parsing").to_string()
+    }
+
+    #[test]
+    fn start_accepts_the_flags_of_clients_but_does_not_list_them() {
+        let text = help("start");
+        assert!(text.contains("--data-dir"), "{text}");
+        for hidden in [
+            "--bootstrap",
+            "--command-config",
+            "--output",
+            "Client options",
+        ] {
+            assert!(!text.contains(hidden), "{text}");
+        }
+        for line in [
+            "chronik start -b h:1 --command-config f --output json",
+            "chronik --brokers h:1 --command-config f --output json start",
+        ] {
+            let matches = command().try_get_matches_from(line.split(' '));
+            let cli = Cli::from_arg_matches(&matches.expect(line)).expect(line);
+            assert_eq!(cli.global.output, output::OutputFormat::Json);
+        }
+    }
+
+    #[test]
+    fn the_flags_of_clients_follow_those_of_the_command() {
+        for (arguments, own, client) in [
+            ("topic create", "--partitions", "--bootstrap"),
+            ("topic list", "--internal", "--tls-dir"),
+            ("cluster drain", "--detach", "--admin"),
+            ("schema list", "--output", "--schema-registry"),
+        ] {
+            let text = help(arguments);
+            let (before, after) = text.split_once("Client options:").expect(&text);
+            assert!(before.contains(own) && after.contains(client), "{text}");
+        }
     }
 
     #[test]

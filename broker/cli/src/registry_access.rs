@@ -11,7 +11,7 @@ use chronik_schema::{Schema, SchemaId};
 use clap::Args;
 
 use super::Failure;
-use super::args::GlobalArgs;
+use super::args::{CLIENT_OPTIONS, GlobalArgs};
 
 /// The registry of `chronik dev` with its default ports.
 const DEFAULT_URL: &str = "http://localhost:9691";
@@ -26,7 +26,8 @@ pub(super) struct RegistryArgs {
         global = true,
         value_name = "URL[,…]",
         env = "CHRONIK_SCHEMA_REGISTRY",
-        hide_env = true
+        hide_env = true,
+        help_heading = CLIENT_OPTIONS
     )]
     schema_registry: Option<String>,
 }

@@ -19,6 +19,7 @@ use tonic::{Code, Response, Status};
 
 use crate::Failure;
 use crate::address_flags::{DEFAULT_ADMIN_ADDRESS, admin_flag};
+use crate::args::CLIENT_OPTIONS;
 use crate::exit::{note, status_text};
 use chronik_server::admin::proto::admin_client::AdminClient;
 use chronik_server::admin::proto::{DescribeNodeRequest, DescribeNodeResponse};
@@ -55,7 +56,8 @@ pub(crate) struct AdminArgs {
         value_name = "HOST:PORT[,…]",
         default_value = DEFAULT_ADMIN_ADDRESS,
         env = "CHRONIK_ADMIN",
-        hide_env = true
+        hide_env = true,
+        help_heading = CLIENT_OPTIONS
     )]
     admin: String,
     /// Directory with ca.crt, tls.crt and tls.key of a node or an operator; required if the cluster
@@ -65,7 +67,8 @@ pub(crate) struct AdminArgs {
         global = true,
         value_name = "DIR",
         env = "CHRONIK_TLS_DIR",
-        hide_env = true
+        hide_env = true,
+        help_heading = CLIENT_OPTIONS
     )]
     tls_dir: Option<PathBuf>,
     #[arg(skip = REQUEST_TIMEOUT)]
