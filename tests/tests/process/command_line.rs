@@ -24,7 +24,10 @@ fn topics_are_created_listed_described_changed_and_deleted() {
             "retention.ms=60000",
         ])
         .expect_success();
-    assert_eq!(created, "created topic orders: 3 partitions\n");
+    assert_eq!(
+        created,
+        "created topic orders: 3 partitions, 1 replica each\n"
+    );
     let duplicate = node.run(&["topic", "create", "orders"]);
     assert_eq!(duplicate.code, 1, "{duplicate:?}");
     assert!(duplicate.stderr.contains("orders"), "{duplicate:?}");
@@ -90,7 +93,10 @@ fn a_topic_of_ten_thousand_partitions_accepts_records_as_soon_as_it_is_created()
     let created = node
         .run(&["topic", "create", "wide", "--partitions", "10000"])
         .expect_success();
-    assert_eq!(created, "created topic wide: 10000 partitions\n");
+    assert_eq!(
+        created,
+        "created topic wide: 10000 partitions, 1 replica each\n"
+    );
     let text = join_lines((0..1_000).map(|n| format!("{n}:{n}")));
     let produced = node
         .run_with_input(&["produce", "wide", "--key-separator", ":"], &text)

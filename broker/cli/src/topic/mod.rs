@@ -4,7 +4,7 @@ mod delete_records;
 mod describe;
 mod reassign;
 
-use chronik_client::admin::{self, ConfigResource, LogSize, TopicSpec};
+use chronik_client::admin::{self, ConfigResource, CreatedTopic, LogSize, TopicSpec};
 use chronik_client::units::compact_size;
 use chronik_client::{ClientError, NetworkClient, TopicMetadata};
 use chronik_core::metadata::deletion_protection::DELETION_PROTECTION;
@@ -223,13 +223,30 @@ async fn create(args: CreateArgs, global: &GlobalArgs) -> Result<(), Failure> {
         outcome => {
             let created =
                 outcome.map_err(|why| settings::with_suggestion(why, &resource, &args.config));
-            let partitions = u64::try_from(created?).unwrap_or(0);
+            let detail = partitions_and_replicas(created?, &spec);
             settings::note_surprises(&resource, &args.config);
-            ActionResult::new("created", "topic", spec.name)
-                .with_detail(count_of(partitions, "partition"))
+            ActionResult::new("created", "topic", spec.name).with_detail(detail)
         }
     };
     global.stdout().print_results(&[result])
+}
+
+/// Such as `6 partitions, 3 replicas each`. Leaves out a number that was neither reported nor requested.
+fn partitions_and_replicas(created: CreatedTopic, spec: &TopicSpec) -> String {
+    let partitions = u64::try_from(created.partitions).ok();
+    let partitions = partitions.or_else(|| spec.partitions?.try_into().ok());
+    let replicas = u64::try_from(created.replication_factor).ok();
+    let replicas = replicas.or_else(|| spec.replication_factor?.try_into().ok());
+    let each = match partitions {
+        None => " per partition",
+        Some(1) => "",
+        Some(_) => " each",
+    };
+    let parts = [
+        partitions.map(|it| count_of(it, "partition")),
+        replicas.map(|it| count_of(it, "replica") + each),
+    ];
+    parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
 
 async fn add_partitions(args: AddPartitionsArgs, global: &GlobalArgs) -> Result<(), Failure> {
@@ -293,6 +310,29 @@ async fn delete(args: DeleteArgs, global: &GlobalArgs) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_new_topic_is_shown_with_the_numbers_that_are_known() {
+        for (reported, requested, expected) in [
+            ((1, 1), (None, None), "1 partition, 1 replica"),
+            ((6, 3), (Some(6), None), "6 partitions, 3 replicas each"),
+            ((-1, -1), (Some(6), None), "6 partitions"),
+            ((-1, -1), (None, Some(3)), "3 replicas per partition"),
+            ((-1, -1), (None, None), ""),
+        ] {
+            let created = CreatedTopic {
+                partitions: reported.0,
+                replication_factor: reported.1,
+            };
+            let spec = TopicSpec {
+                name: "t".to_owned(),
+                partitions: requested.0,
+                replication_factor: requested.1,
+                configs: Vec::new(),
+            };
+            assert_eq!(partitions_and_replicas(created, &spec), expected);
+        }
+    }
 
     #[test]
     fn a_topic_is_listed_with_the_replicas_of_all_its_partitions() {

@@ -58,8 +58,8 @@ pub use quotas::{Quotas, alter_quotas, list_quotas};
 pub use record_deletion::{DeletionBound, RecordDeletion, delete_records, plan_record_deletion};
 pub use share_groups::{ShareOffsets, alter_share_offsets, share_offsets};
 pub use topics::{
-    PartitionReassignment, TopicSpec, add_partitions, alter_reassignments, create_topic,
-    delete_topic, list_reassignments,
+    CreatedTopic, PartitionReassignment, TopicSpec, add_partitions, alter_reassignments,
+    create_topic, delete_topic, list_reassignments,
 };
 pub use transactions::{OPEN_STATES, describe_transaction, fence_producer, list_transactions};
 pub use users::{ScramUser, delete_credential, list_users, set_credential};

@@ -30,6 +30,14 @@ pub struct TopicSpec {
     pub configs: Vec<(String, String)>,
 }
 
+/// A new topic as the broker reports it. Both numbers are -1 if the user may not describe the topic's
+/// settings, or if the broker is older than Kafka 2.4.
+#[derive(Debug, Clone, Copy)]
+pub struct CreatedTopic {
+    pub partitions: i32,
+    pub replication_factor: i16,
+}
+
 /// Sends the change of a topic to the node that the next request will ask, because a node answers
 /// once it has applied the change. Kafka with ZooKeeper takes it only at its controller.
 async fn send_change<R: RequestResponsePair + Sync>(
@@ -46,11 +54,11 @@ async fn send_change<R: RequestResponsePair + Sync>(
     client.controller().await?.send(request).await
 }
 
-/// Creates a topic. Returns its number of partitions.
+/// Creates a topic.
 pub async fn create_topic(
     client: &Arc<NetworkClient>,
     spec: &TopicSpec,
-) -> Result<i32, ClientError> {
+) -> Result<CreatedTopic, ClientError> {
     let config = |(name, value): &(String, String)| {
         message!(CreatableTopicConfig {
             name: StrBytes::from(name.as_str()),
@@ -75,7 +83,10 @@ pub async fn create_topic(
         ResourceType::Topic,
         &spec.name,
     )?;
-    Ok(result.num_partitions)
+    Ok(CreatedTopic {
+        partitions: result.num_partitions,
+        replication_factor: result.replication_factor,
+    })
 }
 
 /// Deletes a topic and its records.

@@ -68,8 +68,8 @@ impl Action for Create {
         for (name, value) in &mut spec.configs {
             *value = plain_value(cx, "settings", name, value)?;
         }
-        let partitions = admin::create_topic(&cx.viewer.client, &spec).await?;
-        Ok(Outcome::from(topic_url("/topic", &spec.name)).with("partitions", partitions))
+        let created = admin::create_topic(&cx.viewer.client, &spec).await?;
+        Ok(Outcome::from(topic_url("/topic", &spec.name)).with("partitions", created.partitions))
     }
 }
 
