@@ -124,82 +124,78 @@ impl Nodes {
             .collect()
     }
 
-    /// The partitions of these mirror topics whose leaders, as `image` has them, answer.
+    /// The reports on the partitions of these topics whose leaders, as `image` has them, answer.
+    async fn ask_leaders<A, R>(
+        &self,
+        image: &Image,
+        topics: &[TopicId],
+        limit: Duration,
+        method: Method<LeadersRequest, A>,
+        reports_in: fn(A) -> Vec<R>,
+        partition_of: fn(&R) -> (&[u8], i32),
+    ) -> BTreeMap<TopicPartition, R> {
+        let (leaders, request) = (leaders_of(image, topics), leaders_request(image, topics));
+        let answers = self.ask_all(leaders, limit, method, request).await;
+        let mut reports = BTreeMap::new();
+        for (node, answer) in answers {
+            for report in answer.into_iter().flat_map(reports_in) {
+                let (topic_id, index) = partition_of(&report);
+                let id = led_by(image, node, topic_id, index);
+                reports.extend(id.map(|id| (id, report)));
+            }
+        }
+        reports
+    }
+
+    /// Asks the leaders of mirror topics.
     pub(crate) async fn leader_reports(
         &self,
         image: &Image,
         topics: &[TopicId],
     ) -> BTreeMap<TopicPartition, LeaderReport> {
-        let (leaders, request) = (leaders_of(image, topics), leaders_request(image, topics));
-        let answers = self
-            .ask_all(
-                leaders,
-                self.options.peer_timeout,
-                method!(describe_leaders),
-                request,
-            )
-            .await;
-        let mut reports = BTreeMap::new();
-        for (node, answer) in answers {
-            for report in answer.into_iter().flat_map(|it| it.partitions) {
-                reports.extend(
-                    led_by(image, node, &report.topic_id, report.index).map(|id| (id, report)),
-                );
-            }
-        }
-        reports
+        self.ask_leaders(
+            image,
+            topics,
+            self.options.peer_timeout,
+            method!(describe_leaders),
+            |it| it.partitions,
+            |it| (&it.topic_id[..], it.index),
+        )
+        .await
     }
 
-    /// The same for topics that may be fenced.
+    /// Asks the leaders of topics that may be fenced.
     pub(crate) async fn fence_reports(
         &self,
         image: &Image,
         topics: &[TopicId],
     ) -> BTreeMap<TopicPartition, FenceReport> {
-        let (leaders, request) = (leaders_of(image, topics), leaders_request(image, topics));
-        let answers = self
-            .ask_all(
-                leaders,
-                self.options.peer_timeout,
-                method!(describe_fences),
-                request,
-            )
-            .await;
-        let mut reports = BTreeMap::new();
-        for (node, answer) in answers {
-            for report in answer.into_iter().flat_map(|it| it.partitions) {
-                reports.extend(
-                    led_by(image, node, &report.topic_id, report.index).map(|id| (id, report)),
-                );
-            }
-        }
-        reports
+        self.ask_leaders(
+            image,
+            topics,
+            self.options.peer_timeout,
+            method!(describe_fences),
+            |it| it.partitions,
+            |it| (&it.topic_id[..], it.index),
+        )
+        .await
     }
 
-    /// The same for any topics. Their leaders read from their disks for this.
+    /// Asks the leaders of any topics. They read from their disks for this.
     pub(crate) async fn retention_reports(
         &self,
         image: &Image,
         topics: &[TopicId],
     ) -> BTreeMap<TopicPartition, RetentionReport> {
-        let (leaders, request) = (leaders_of(image, topics), leaders_request(image, topics));
-        let answers = self
-            .ask_all(
-                leaders,
-                self.options.source_timeout,
-                method!(describe_retention),
-                request,
-            )
-            .await;
-        let mut reports = BTreeMap::new();
-        for (node, answer) in answers {
-            for report in answer.into_iter().flat_map(|it| it.partitions) {
-                reports.extend(
-                    led_by(image, node, &report.topic_id, report.index).map(|id| (id, report)),
-                );
-            }
-        }
-        reports
+        self.ask_leaders(
+            image,
+            topics,
+            self.options.source_timeout,
+            method!(describe_retention),
+            |it| it.partitions,
+            |it| (&it.topic_id[..], it.index),
+        )
+        .await
     }
 
     /// Has all coordinators copy a mirror's offsets once more. Fails unless every shard has.
