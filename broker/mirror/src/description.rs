@@ -12,12 +12,12 @@ use tonic::Status;
 
 use crate::controller::acl_fence::leftovers;
 use crate::controller::topics::topics_of;
-use crate::findings::{FENCE_SUBJECT, NOT_COPIED, error, line, ranked, some_of, warning};
+use crate::findings::{error, fence_remains, line, ranked, silent_node, some_of, warning};
 use crate::groups::{LEFT_BEHIND, is_left_behind, settings_findings};
 use crate::nodes::{Nodes, led_by};
 use crate::proto::{
     self, ControllerReport, DescribeMirrorsRequest, DescribeMirrorsResponse, DescribeNodeRequest,
-    Finding, LeaderReport, MirrorGroup, NodeReport, TopicState,
+    Finding, FindingKind, LeaderReport, MirrorGroup, NodeReport, TopicState,
 };
 use crate::spec;
 
@@ -114,8 +114,7 @@ impl NodeReports {
             Ok(report) => report,
             Err(why) => {
                 let message = format!("what it knows is missing here: {}", why.message());
-                self.silent_nodes
-                    .push(warning(format!("node {node}"), message));
+                self.silent_nodes.push(silent_node(node, message));
                 return;
             }
         };
@@ -170,13 +169,10 @@ impl NodeReports {
         let mut findings = controller.findings;
         // The controller's last round may be older than an adoption.
         findings.retain(|finding| {
-            let topic = finding
-                .subject
-                .strip_prefix("topic ")
-                .and_then(|name| image.topic(name));
+            let topic = finding.topic().and_then(|name| image.topic(name));
             let state = topic.and_then(|it| image.mirror_topic(it.id));
             !(state.is_some_and(|it| it.mirror == mirror.name)
-                && finding.message.starts_with(NOT_COPIED))
+                && finding.is(FindingKind::TopicNotCopied))
         });
         findings.extend(self.silent_nodes.iter().cloned());
         findings.extend(group_errors.iter().map(|it| error("groups", it)));
@@ -192,7 +188,7 @@ impl NodeReports {
             let message = format!(
                 "the source may still deny everyone Write on {names}; the mirror keeps trying to remove that ACL"
             );
-            findings.insert(0, error(FENCE_SUBJECT, message));
+            findings.insert(0, fence_remains(message));
         }
         let phase = match mirror.phase {
             MirrorPhase::Running => proto::MirrorPhase::Running,

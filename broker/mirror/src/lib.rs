@@ -31,7 +31,6 @@ mod spec;
 
 pub use context::MirrorContext;
 pub use description::topic_state;
-pub use findings::NOT_COPIED;
 pub use mirroring::Mirroring;
 pub use nodes::MirrorPeerService;
 pub use options::{ControllerOptions, MirrorOptions};

@@ -5,10 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use chronik_client::units::format_duration;
-use chronik_mirror::NOT_COPIED;
 use chronik_mirror::proto::{
-    CheckMirrorRequest, DescribeMirrorsRequest, Mirror, MirrorPartition, MirrorPhase, MirrorTopic,
-    Severity, TopicState,
+    CheckMirrorRequest, DescribeMirrorsRequest, FindingKind, Mirror, MirrorPartition, MirrorPhase,
+    MirrorTopic, Severity, TopicState,
 };
 
 use super::progress::CopyProgress;
@@ -106,11 +105,9 @@ impl Goal {
                 let findings = response.findings.into_iter();
                 // That both clusters write to a topic is only a warning.
                 let obstacles = findings.filter(|it| {
-                    it.severity() == Severity::Error || it.message.starts_with(NOT_COPIED)
+                    it.severity() == Severity::Error || it.is(FindingKind::TopicNotCopied)
                 });
-                let refused = obstacles.filter_map(|it| {
-                    Some((it.subject.strip_prefix("topic ")?.to_owned(), it.message))
-                });
+                let refused = obstacles.filter_map(|it| Some((it.topic()?.to_owned(), it.message)));
                 self.refused = refused.collect();
                 let topics = response.topics.into_iter();
                 self.topics = Some(topics.map(|it| (it.name, it.partitions)).collect());

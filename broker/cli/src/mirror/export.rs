@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use chronik_client::{ClientError, admin};
-use chronik_mirror::proto::{DescribeMirrorsRequest, GroupState, Mirror, MirrorPhase, TopicState};
+use chronik_mirror::proto::{
+    DescribeMirrorsRequest, FindingKind, GroupState, Mirror, MirrorPhase, TopicState,
+};
 use clap::Args;
 use serde::Serialize;
 
@@ -99,7 +101,7 @@ fn promoted_groups(mirror: &Mirror) -> Result<Vec<String>, String> {
         return Err("the mirror has ended or was deleted".to_owned());
     }
     let mut findings = mirror.findings.iter();
-    if let Some(silent) = findings.find(|it| it.subject.starts_with("node ")) {
+    if let Some(silent) = findings.find(|it| it.is(FindingKind::SilentNode)) {
         return Err(format!("{} has not answered", silent.subject));
     }
     let all = mirror.groups.iter();

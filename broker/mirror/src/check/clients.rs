@@ -11,7 +11,7 @@ use futures::future::join_all;
 use kafka_wire::{DescribeDelegationTokenRequest, FetchRequest, ListGroupsRequest};
 
 use super::Check;
-use crate::findings::{error, explained, line, note, some_of, warning};
+use crate::findings::{error, explained, line, note, silent_node, some_of, warning};
 use crate::groups::{check_settings, list_source_groups};
 use crate::proto::{DescribeNodeRequest, Finding};
 use crate::source_admin::{SourceAdmin, SourceCluster};
@@ -83,7 +83,7 @@ async fn active_here(check: &Check<'_>, groups: &BTreeSet<String>) -> Vec<Findin
             Ok(report) => active.extend(report.active_groups),
             Err(why) => {
                 let message = format!("its groups are not checked: {}", why.message());
-                findings.push(warning(format!("node {node}"), message));
+                findings.push(silent_node(node, message));
             }
         }
     }

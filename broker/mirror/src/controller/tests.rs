@@ -20,7 +20,7 @@ use super::acl_fence::{fence_of, objection};
 use super::deletions::{MissingTopics, fate};
 use super::late_writes::late_records;
 use super::topics::{NewTopics, Planner, epochs_to_raise, missing_topics, topics_of};
-use crate::proto::Severity;
+use crate::proto::{FindingKind, Severity};
 use crate::source_admin::{
     MIRROR_NAME, Origin, SourceCluster, SourcePartition, SourceSettings, SourceTopic,
 };
@@ -208,6 +208,11 @@ fn mirror_rule_12_topics_that_are_not_copied_have_a_reason() {
         ("topic taken", Severity::Error),
     ];
     assert_eq!(findings, expected);
+    assert!(
+        plan.findings
+            .iter()
+            .all(|it| it.kind() == FindingKind::TopicNotCopied)
+    );
 
     let plan = follow(&mut cluster, &self::source(&[("wide", 30, &[0])]), 4, &[]);
     assert!(plan.findings[0].message.contains("replication factor of 4"));

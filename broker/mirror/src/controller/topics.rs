@@ -20,8 +20,8 @@ use chronik_core::metadata::{FullDisks, Image, NewTopic, Topic};
 
 use super::replicas::replication_factor;
 use super::settings::{self, SkippedSettings};
-use crate::findings::{NOT_COPIED, error, explained, note, some_of, warning};
-use crate::proto::Finding;
+use crate::findings::{error, explained, note, some_of, topic_not_copied};
+use crate::proto::{Finding, Severity};
 use crate::source_admin::{
     DescribedTopics, SourceCluster, SourcePartition, SourceTopic, is_mirror_topic,
 };
@@ -200,10 +200,11 @@ impl Planner<'_> {
                     other.mirror
                 ),
             ),
-            None if Some(local.id) == original.id => warning(
-                format!("topic {name}"),
+            None if Some(local.id) == original.id => topic_not_copied(
+                Severity::Warning,
+                name,
                 format!(
-                    "{NOT_COPIED}: this cluster has the same topic, and may write to it; exclude it, or follow the source with: chronik mirror adopt {mirror} --topic {name}"
+                    "this cluster has the same topic, and may write to it; exclude it, or follow the source with: chronik mirror adopt {mirror} --topic {name}"
                 ),
             ),
             None => not_copied(
@@ -299,7 +300,7 @@ impl Planner<'_> {
 }
 
 fn not_copied(topic: &str, why: impl Display) -> Finding {
-    error(format!("topic {topic}"), format!("{NOT_COPIED}: {why}"))
+    topic_not_copied(Severity::Error, topic, why)
 }
 
 /// Says which topics have another id than at the source (rule 3).

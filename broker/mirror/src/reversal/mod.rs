@@ -19,10 +19,9 @@ pub use self::calls::{PollOptions, Transport};
 pub use self::promotion::promote_and_wait;
 use self::promotion::{RunningPromotion, promotion_error};
 use crate::description::unknown_mirror;
-use crate::findings::STALE_SUBJECT;
 use crate::proto::mirrors_client::MirrorsClient;
 use crate::proto::{
-    self, Fence, Mirror, MirrorSpec, MirrorTopic, Severity, TopicSelection, TopicState,
+    self, Fence, FindingKind, Mirror, MirrorSpec, MirrorTopic, Severity, TopicSelection, TopicState,
 };
 
 /// The current step.
@@ -229,11 +228,7 @@ impl<T: Transport, U: Transport> Steps<'_, T, U> {
         }
         // Other topics don't concern this reversal.
         let mut errors = checked.findings.iter().filter(|it| {
-            it.severity() == Severity::Error
-                && it
-                    .subject
-                    .strip_prefix("topic ")
-                    .is_none_or(|topic| known.contains(topic))
+            it.severity() == Severity::Error && it.topic().is_none_or(|topic| known.contains(topic))
         });
         match errors.next() {
             Some(error) => Err(at_source(format!("{}: {}", error.subject, error.message))),
@@ -443,7 +438,10 @@ impl<T: Transport, U: Transport> Steps<'_, T, U> {
 }
 
 fn is_latest(mirror: &Mirror) -> bool {
-    !mirror.findings.iter().any(|it| it.subject == STALE_SUBJECT)
+    !mirror
+        .findings
+        .iter()
+        .any(|it| it.is(FindingKind::StaleMetadata))
 }
 
 fn is_verifying(mirror: &Mirror) -> bool {

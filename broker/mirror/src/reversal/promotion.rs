@@ -7,9 +7,9 @@ use tonic::{Code, Status};
 
 use super::calls::{Cluster, PollOptions, Transport, method};
 use super::{OnProgress, Progress, PromotionResult, ReversalError};
-use crate::findings::{FENCE_SUBJECT, OBSTACLE_SEPARATOR};
+use crate::findings::OBSTACLE_SEPARATOR;
 use crate::proto::mirrors_client::MirrorsClient;
-use crate::proto::{Mirror, PromoteTopicsRequest, PromotionState, TopicState};
+use crate::proto::{FindingKind, Mirror, PromoteTopicsRequest, PromotionState, TopicState};
 
 /// The service's, for a request without a timeout.
 const DEFAULT_TIMEOUT: Duration = Duration::from_mins(1);
@@ -50,7 +50,7 @@ async fn remaining_fence<T: Transport>(cluster: &Cluster<T>, mut mirror: Mirror)
         let fence = mirror
             .findings
             .into_iter()
-            .find(|it| it.subject == FENCE_SUBJECT)?;
+            .find(|it| it.is(FindingKind::FenceRemains))?;
         if Instant::now() >= deadline {
             return Some(fence.message);
         }

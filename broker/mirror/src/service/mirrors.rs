@@ -16,7 +16,7 @@ use crate::controller::SyncError;
 use crate::controller::replicas::fewer_replicas;
 use crate::controller::topics::{includes, read_only_topics};
 use crate::description::unknown_mirror;
-use crate::findings::{STALE_SUBJECT, line, warning};
+use crate::findings::{line, stale_metadata, warning};
 use crate::source_admin::SourceAdmin;
 use crate::{proto, spec};
 
@@ -222,7 +222,7 @@ impl MirrorService {
             Ok(mut described) if !is_latest => {
                 let message = "it may be old, because its leader has not answered; see: chronik cluster voters";
                 for mirror in &mut described.mirrors {
-                    mirror.findings.push(warning(STALE_SUBJECT, message));
+                    mirror.findings.push(stale_metadata(message));
                 }
                 Ok(described)
             }

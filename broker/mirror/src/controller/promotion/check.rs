@@ -142,7 +142,11 @@ impl PromotionCheck<'_> {
             obstacles.extend(missing.iter().map(|topic| {
                 let subject = format!("topic {topic}");
                 Obstacle::Other(
-                    match plan.findings.iter().find(|it| it.subject == subject) {
+                    match plan
+                        .findings
+                        .iter()
+                        .find(|it| it.topic() == Some(topic.as_str()))
+                    {
                         Some(finding) => format!("{subject}: {}", finding.message),
                         None => format!("{subject}: the source has it, but it is not copied yet"),
                     },
