@@ -17,7 +17,7 @@ use crate::components::{
 use crate::failure::{Failure, Part};
 use crate::format::{self, count, exact};
 use crate::params::Url;
-use crate::search::{Filter, PartlySearched, Skipped, TopicSource};
+use crate::search::{Filter, PartlySearched, SkipReason, Skipped, TopicSource};
 use crate::view::{Context, Format, Page, View};
 
 const PAGE_RECORDS: usize = 50;
@@ -25,8 +25,6 @@ const STEP_MATCHES: usize = 100;
 /// The script keeps as many rows.
 const LIVE_RECORDS: usize = 500;
 const LISTED_NOTICES: usize = 5;
-/// Why the live view skips offsets.
-const LEFT_OUT: &str = "more records arrived than one update of the live view has";
 
 #[derive(Serialize)]
 pub(crate) struct Records {
@@ -92,7 +90,7 @@ impl Step {
                         partition: *partition,
                         first_offset: search.ranges.get(partition)?.start,
                         last_offset: end - 1,
-                        why: LEFT_OUT.to_owned(),
+                        why: SkipReason::TooFast,
                     })
                 }));
         }
@@ -212,7 +210,7 @@ impl Step {
         let gaps: Vec<_> = self
             .skipped
             .iter()
-            .filter(|it| it.why == LEFT_OUT)
+            .filter(|it| it.why == SkipReason::TooFast)
             .collect();
         let url = list_url(cx).without("cursor").with("from", "offset");
         html! {
@@ -240,7 +238,7 @@ impl Step {
         let skipped: Vec<_> = self
             .skipped
             .iter()
-            .filter(|it| it.why != LEFT_OUT)
+            .filter(|it| it.why != SkipReason::TooFast)
             .collect();
         html! {
             @if !self.offline_partitions.is_empty() {
@@ -273,7 +271,7 @@ impl Step {
             @for it in skipped.iter().take(LISTED_NOTICES) {
                 (notice(Level::Warning, html! {
                     "Offsets " (exact(it.first_offset)) " to " (exact(it.last_offset)) " of partition " (it.partition)
-                    " were skipped: " (text::text(&it.why))
+                    " were skipped: " (text::text(it.why.text()))
                 }))
             }
             @if skipped.len() > LISTED_NOTICES {

@@ -31,7 +31,7 @@ use chronik_base::record::batch::BatchHeader;
 pub(crate) use filter::Filter;
 use futures::future::join_all;
 use scan::{Budget, Scan};
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 pub(crate) use source::TopicSource;
 use tokio::time::{Instant, timeout_at};
 pub(crate) use transactions::TransactionState;
@@ -97,7 +97,30 @@ pub(crate) struct Skipped {
     pub partition: i32,
     pub first_offset: i64,
     pub last_offset: i64,
-    pub why: String,
+    pub why: SkipReason,
+}
+
+/// Why offsets were skipped. In JSON it is a sentence.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum SkipReason {
+    /// The live view can't keep up.
+    TooFast,
+    Unreadable(String),
+}
+
+impl SkipReason {
+    pub(crate) fn text(&self) -> &str {
+        match self {
+            Self::TooFast => "more records arrived than one update of the live view has",
+            Self::Unreadable(why) => why,
+        }
+    }
+}
+
+impl Serialize for SkipReason {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.text())
+    }
 }
 
 /// An offset in each partition.

@@ -20,7 +20,8 @@ use super::content::Parts;
 use super::filter::{Filter, Verdict};
 use super::transactions::{self, TransactionState};
 use super::{
-    Direction, Fetched, PartlySearched, Record, STEP_BYTES, STEP_TIME, Search, Skipped, Source,
+    Direction, Fetched, PartlySearched, Record, STEP_BYTES, STEP_TIME, Search, SkipReason, Skipped,
+    Source,
 };
 use crate::backend::Encoded;
 use crate::decoding::{Decoded, LOOKUP_TIME};
@@ -192,7 +193,7 @@ impl Scan {
             partition: self.partition,
             first_offset: offsets.start,
             last_offset: offsets.end - 1,
-            why,
+            why: SkipReason::Unreadable(why),
         });
         self.pass(offsets);
     }

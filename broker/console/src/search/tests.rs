@@ -203,7 +203,9 @@ fn a_batch_that_is_too_large_is_skipped_with_a_notice() {
         [0, 2]
     );
     assert_eq!(step.skipped[0].first_offset, 1);
-    assert!(step.skipped[0].why.contains("larger than the limit"));
+    let why = &step.skipped[0].why;
+    assert!(why.text().contains("larger than the limit"));
+    assert_eq!(serde_json::json!(why), why.text());
 }
 
 #[test]
