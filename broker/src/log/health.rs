@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use chronik_base::ids::{Offset, TopicPartition};
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 /// Whether a log has all records that it had flushed when its node stopped. Only other replicas can
 /// tell: the loss of the newest records may leave no trace on the disk.
@@ -32,6 +32,8 @@ pub struct LogDamage {
 pub struct DamagedLogs {
     ids: Mutex<BTreeSet<TopicPartition>>,
     additions: watch::Sender<()>,
+    /// The callers of `until_reported`.
+    waiters: Mutex<Vec<oneshot::Sender<()>>>,
 }
 
 impl DamagedLogs {
@@ -54,8 +56,23 @@ impl DamagedLogs {
         self.ids.lock().iter().copied().collect()
     }
 
-    /// Changes when a log is added.
+    /// Changes when a log is added, or somebody begins to wait for the reports.
     pub fn additions(&self) -> watch::Receiver<()> {
         self.additions.subscribe()
+    }
+
+    /// Waits until the metadata has all damage and all repairs that this node knew of at the call, or the
+    /// node stops.
+    pub async fn until_reported(&self) {
+        let (waiter, reported) = oneshot::channel();
+        self.waiters.lock().push(waiter);
+        self.additions.send_replace(());
+        // An error means that the task that reports has ended with its node.
+        let _ = reported.await;
+    }
+
+    /// For the task that reports. It answers them when it next finds nothing to report.
+    pub(crate) fn take_waiters(&self) -> Vec<oneshot::Sender<()>> {
+        std::mem::take(&mut *self.waiters.lock())
     }
 }

@@ -79,9 +79,7 @@ fn a_record_without_an_intact_copy_is_named_everywhere_until_its_loss_is_accepte
     let reports: Value = serde_json::from_str(&scrubbed.stdout).unwrap();
     let expected = second_record(0, "no intact copy");
     assert_eq!(reports[0]["damage"], expected, "{reports}");
-    wait_until("the damage in the status", || {
-        status(&node)["damage"] == expected
-    });
+    assert_eq!(status(&node)["damage"], expected);
     assert_eq!(status(&node)["unhealthy"][0]["health"], "no intact copy");
     let text = administer(&node, &["status"]).expect_success();
     for line in [
@@ -258,6 +256,9 @@ fn a_scrub_of_all_nodes_succeeds_if_what_it_finds_is_repaired() {
     let scrubbed = administer(&cluster[0], &["scrub", "1"]).expect_success();
     let repaired = ": found and repaired 1 damaged part\n";
     assert!(scrubbed.ends_with(repaired), "{scrubbed}");
+    for node in 0..3 {
+        assert_eq!(status(&cluster[node])["damage"], json!([]), "node {node}");
+    }
     // Node 0 compares its batches with those of node 1, and could make it find a flipped bit before its
     // own pass begins. Only that pass finds that an open file is deleted.
     fs::remove_file(cluster[1].data_dir().join(SEGMENT)).unwrap();

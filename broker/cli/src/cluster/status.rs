@@ -1,6 +1,7 @@
 //! `chronik cluster status`: an overview of the cluster, as the connected node knows it.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use chronik_base::io::printable::escape;
 use chronik_client::units::format_size;
@@ -24,13 +25,16 @@ use crate::exit::{note, status_text};
 use crate::mirror::MirrorsStatus;
 use crate::output::{Output, cell_or_dash, count_of, join_ids, table};
 use chronik_server::admin::proto::{
-    DescribeClusterResponse, ListDamagedPartitionsRequest, ListUnhealthyPartitionsRequest,
-    ListUnhealthyPartitionsResponse, PartitionCounts, PartitionHealth, UnhealthyPartition,
+    DescribeClusterRequest, DescribeClusterResponse, ListDamagedPartitionsRequest,
+    ListUnhealthyPartitionsRequest, ListUnhealthyPartitionsResponse, PartitionCounts,
+    PartitionHealth, UnhealthyPartition,
 };
 
 /// Long lists are cut to this many rows in text output. JSON output has all rows that the service
 /// sends.
 const MAX_ROWS: usize = 20;
+/// How long a node that knows of damage may take to get the newest metadata.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Serialize)]
 pub(super) struct ClusterStatus {
@@ -188,8 +192,16 @@ pub(super) async fn fetch(connection: &AdminConnection) -> Result<ClusterStatus,
 
 /// The status as one node knows it, and why it lacks the mirrors, if their request failed.
 async fn query(connection: &AdminConnection) -> Result<(ClusterStatus, Option<Status>), Status> {
-    let answer = failover::describe(connection).await?;
+    let mut answer = failover::describe(connection).await?;
     let mut client = connection.client.clone();
+    let has_damage = answer.partitions.as_ref().is_some_and(|it| it.damaged > 0);
+    if has_damage && failover::has_leader(&answer) {
+        // Another node may just have reported the repair. A node that can't catch up still has a status.
+        let latest = client.describe_cluster(DescribeClusterRequest { latest: true });
+        if let Ok(Ok(latest)) = tokio::time::timeout(CATCH_UP_TIMEOUT, latest).await {
+            answer = latest.into_inner();
+        }
+    }
     let unhealthy = client
         .list_unhealthy_partitions(ListUnhealthyPartitionsRequest {})
         .await?

@@ -15,7 +15,7 @@ use futures::Stream;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::Status;
 
 use super::damage::{MAX_LISTED_PARTITIONS, offset_range, sort_by_severity};
@@ -28,6 +28,8 @@ const STEP_BYTES: u64 = 1 << 20;
 /// How long the last report waits for the repair of what was found.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(10);
 const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How long it then waits until the metadata says the same, which needs a leader.
+const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 /// Further errors are only counted.
 const MAX_ERRORS: usize = 20;
 
@@ -159,6 +161,13 @@ impl Pass {
         let damaged_total = damaged.len() as u32;
         sort_by_severity(&mut damaged);
         damaged.truncate(MAX_LISTED_PARTITIONS);
+        // The status and the acceptance of a loss go by the metadata, and may be the caller's next step.
+        let reported = self.dirs.damaged_logs().until_reported();
+        if timeout(METADATA_TIMEOUT, reported).await.is_err() {
+            tracing::warn!(
+                "the metadata lacks the result of a scrub, so the cluster's status shows it later"
+            );
+        }
         let state = self.state.lock();
         proto::ScrubResult {
             logs,

@@ -21,17 +21,26 @@ impl Repairs {
     pub(super) async fn report_damage(&self) {
         let damaged = self.manager.logs.damaged_logs();
         let mut additions = damaged.additions();
+        let mut waiters = Vec::new();
         loop {
             additions.mark_unchanged();
+            waiters.extend(damaged.take_waiters());
             let mut replicas = Vec::new();
             for id in damaged.ids() {
                 self.survey(&id).await;
-                let change = self.unreported_damage(&id);
-                replicas.extend(change.map(|damage| (id, damage)));
-                damaged.remove_unless(id, || self.needs_attention(&id));
+                match self.unreported_damage(&id) {
+                    // It stays for the next round, because a repair may overtake the report.
+                    Some(damage) => replicas.push((id, damage)),
+                    None => damaged.remove_unless(id, || self.needs_attention(&id)),
+                }
             }
             replicas.truncate(MAX_REPORTS);
-            if !replicas.is_empty() {
+            if replicas.is_empty() {
+                for waiter in std::mem::take(&mut waiters) {
+                    // It may have stopped waiting.
+                    let _ = waiter.send(());
+                }
+            } else {
                 let command = Command::ReportDamage {
                     node: self.manager.node,
                     epoch: self.manager.broker_epoch,

@@ -441,6 +441,13 @@ impl Cluster {
         assert!(has_happened, "no {what}: {:?}", self.registration());
     }
 
+    pub(super) async fn until_reported(&self, at: usize) {
+        let running = self.running[at].as_ref().expect("it runs");
+        let reported = running.manager.logs.damaged_logs().until_reported();
+        let in_time = tokio::time::timeout(Duration::from_mins(1), reported).await;
+        in_time.expect("the node reports");
+    }
+
     pub(super) fn is_intact(&self) -> bool {
         let running = (0..self.disks.len()).filter(|at| self.running[*at].is_some());
         self.registration().damaged.is_empty()

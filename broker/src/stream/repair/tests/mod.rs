@@ -294,6 +294,23 @@ async fn rule_21_a_report_that_is_committed_after_the_repair_is_withdrawn() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn rule_21_a_caller_can_wait_until_the_metadata_has_the_outcome_of_a_repair() {
+    for (nodes, is_lost) in [(3, false), (1, true)] {
+        let cluster = with_30_records(nodes).await;
+        // Also when there is nothing to report.
+        cluster.until_reported(0).await;
+        flip(&cluster, 0, 14, 80, 1);
+        cluster.scrub(0);
+        let has_ended = |it: &Cluster| !it.log(0).is_damaged() || it.log(0).is_unrepairable();
+        cluster.until("end of the repair", has_ended).await;
+        cluster.until_reported(0).await;
+        let damaged = cluster.registration().damaged;
+        let reported = damaged.first().map(|it| it.damage.is_unrepairable);
+        assert_eq!(reported, is_lost.then_some(true), "{damaged:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn without_an_intact_copy_the_other_records_are_served_until_the_loss_is_accepted() {
     for nodes in [1, 3] {
         let mut cluster = with_30_records(nodes).await;
