@@ -52,7 +52,8 @@ impl Backups {
         let mut leadership = self.context.metadata.leadership();
         let term = (*leadership.borrow()).ok_or(BackupFailure::NotController)?;
         // Without this the caller would hear of a store that is down only after the timeout.
-        self.context.ownership.check().await?;
+        let owner = self.context.ownership.check().await;
+        owner.inspect_err(|why| self.count_failure(why))?;
         let (reply, result) = oneshot::channel();
         let timeout = timeout.unwrap_or(self.context.options.timeout);
         {
@@ -78,7 +79,8 @@ impl Backups {
         *self.in_check.lock() = backup;
     }
 
-    /// Why the last attempt failed, if this node is the controller.
+    /// Why the last attempt failed, if this node is the controller. A request that failed at its first check
+    /// is left to the context's `ownership`, which also notices when the store is back.
     pub fn last_error(&self) -> Option<String> {
         self.last_error.lock().clone()
     }
@@ -168,15 +170,16 @@ impl Backups {
         assert!(is_owner, "the context keeps the sender alive");
     }
 
+    fn count_failure(&self, error: &dyn std::error::Error) {
+        self.failures.fetch_add(1, Ordering::Relaxed);
+        tracing::warn!(%error, "could not take a backup");
+    }
+
     fn report(&self, result: &Result<Arc<NewBackup>, BackupFailure>) {
         *self.last_error.lock() = result.as_ref().err().map(ToString::to_string);
         let new = match result {
             Ok(new) => new,
-            Err(error) => {
-                self.failures.fetch_add(1, Ordering::Relaxed);
-                tracing::warn!(%error, "could not take a backup");
-                return;
-            }
+            Err(error) => return self.count_failure(error),
         };
         let backup = new.backup.header.id.to_string();
         if let Some(first) = new.backup.behind.first() {

@@ -347,6 +347,22 @@ async fn rule_17_backups_fail_while_the_store_is_down_and_resume_afterwards() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_request_that_finds_the_store_down_is_counted_and_shown_until_the_store_is_back() {
+    let (controller, ..) = with_topics(&[1]).await;
+    let ownership = &controller.backups.context().ownership;
+    controller.sim.set_down(true);
+    let failure = controller.backups.now(None).await.expect_err("it is down");
+    assert_eq!(ownership.last_error(), Some(failure.to_string()));
+    assert_eq!(controller.backups.failures(), 1);
+    assert_eq!(ownership.state(), Ok(Timeline::FIRST));
+    sleep(OPTIONS.interval / 10).await;
+    assert!(ownership.last_error().is_some());
+    controller.sim.set_down(false);
+    sleep(OPTIONS.interval / 10).await;
+    assert_eq!(ownership.last_error(), None);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_late_put_does_not_count_and_a_damaged_newest_backup_is_not_hidden() {
     let (controller, ..) = with_topics(&[1]).await;
     let (sim, store) = (&controller.sim, &controller.store);

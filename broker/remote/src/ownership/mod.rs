@@ -69,6 +69,8 @@ pub struct Ownership {
     rng: Rng,
     options: OwnershipOptions,
     state: watch::Sender<OwnershipState>,
+    /// Why the last check got no answer. Unlike `state`, it shows a short outage.
+    last_error: watch::Sender<Option<String>>,
     /// When the last successful check began. Locked during a check, so that an old result never
     /// replaces a newer one.
     last_success: Mutex<Instant>,
@@ -87,6 +89,7 @@ impl Ownership {
             rng,
             options,
             state: watch::Sender::new(Err(NotOwner::Unchecked)),
+            last_error: watch::Sender::new(None),
             last_success: Mutex::new(Instant::now()),
         })
     }
@@ -96,14 +99,21 @@ impl Ownership {
         self.state.borrow().clone()
     }
 
+    /// Why the last check got no answer, whoever asked for that check.
+    pub fn last_error(&self) -> Option<String> {
+        self.last_error.borrow().clone()
+    }
+
     pub fn subscribe(&self) -> watch::Receiver<OwnershipState> {
         self.state.subscribe()
     }
 
-    /// Checks at once, then each interval and whenever the cluster's claim changes. Never returns.
+    /// Checks at once, then each interval and whenever the cluster's claim changes. Repeats a check that got
+    /// no answer, also that of another caller. Never returns.
     pub async fn run(&self) {
         let basis = |image: &Image| (image.cluster_version(), image.timeline_claim().copied());
         let mut images = self.metadata.subscribe();
+        let mut errors = self.last_error.subscribe();
         let min = self.options.retry_delay;
         let backoff = Backoff {
             min,
@@ -125,9 +135,14 @@ impl Ownership {
                     std::future::pending::<()>().await;
                 }
             };
+            let failed_elsewhere = async {
+                let has_failed = errors.wait_for(Option::is_some).await.is_ok();
+                assert!(has_failed, "`self` keeps the sender alive");
+            };
             tokio::select! {
                 biased;
                 () = changed => {}
+                () = failed_elsewhere, if failures == 0 => {}
                 () = tokio::time::sleep(pause) => {}
             }
         }
@@ -138,7 +153,11 @@ impl Ownership {
         let mut last_success = self.last_success.lock().await;
         let began = Instant::now();
         let result = self.claim_and_verify().await;
-        let keeps_state = matches!(result, Err(NotOwner::Unreachable(_)))
+        let error = match &result {
+            Err(why @ NotOwner::Unreachable(_)) => Some(why.to_string()),
+            _ => None,
+        };
+        let keeps_state = error.is_some()
             && match self.state() {
                 Ok(timeline) => {
                     last_success.elapsed() < self.options.check_interval * GRACE_INTERVALS
@@ -146,6 +165,7 @@ impl Ownership {
                 }
                 Err(reason) => reason.is_stopped(),
             };
+        self.last_error.send_replace(error);
         if result.is_ok() {
             *last_success = began;
         }

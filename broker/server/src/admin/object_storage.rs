@@ -48,6 +48,7 @@ impl AdminService {
             &image,
             config,
             reports,
+            self.options.metadata.leader().is_some(),
             self.options.clock.wall_ms(),
         ))
     }
@@ -77,8 +78,8 @@ impl AdminService {
 
 fn own_problem(storage: &ObjectStorage) -> Option<(BackupHealth, String)> {
     let failing = |message: Option<String>| message.map(|it| (BackupHealth::Failing, it));
-    let not_owner = storage.backups.context().ownership.state().err();
-    let not_owner = not_owner.and_then(|why| {
+    let ownership = &storage.backups.context().ownership;
+    let not_owner = ownership.state().err().and_then(|why| {
         let health = match why {
             NotOwner::Unchecked => return None,
             NotOwner::ClusterVersionTooOld => BackupHealth::ClusterVersion,
@@ -93,6 +94,7 @@ fn own_problem(storage: &ObjectStorage) -> Option<(BackupHealth, String)> {
         .or(not_owner)
         .or_else(|| failing(storage.backups.last_error()))
         .or_else(|| failing(storage.remote.uploader.last_error()))
+        .or_else(|| failing(ownership.last_error()))
         .or_else(|| {
             let error = storage.checks.last_error();
             failing(error.map(|why| format!("cannot check the backups: {why}")))
@@ -103,11 +105,18 @@ fn describe(
     image: &Image,
     config: Option<&RemoteConfig>,
     nodes: Vec<proto::NodeUploads>,
+    has_leader: bool,
     now_ms: i64,
 ) -> proto::ObjectStorage {
     let interval = config.map_or(Duration::ZERO, |it| it.backup.interval);
     let check_interval = interval + config.map_or(Duration::ZERO, |it| it.backup.deletion_interval);
-    let (health, message) = health(image, &nodes, (interval, check_interval), now_ms);
+    let (health, message) = health(
+        image,
+        &nodes,
+        has_leader,
+        (interval, check_interval),
+        now_ms,
+    );
     let check = image.backup_check();
     let damaged = check.iter().flat_map(|it| &it.damaged);
     let backup = |record: &BackupRecord| proto::Backup {
@@ -148,6 +157,7 @@ fn describe(
 fn health(
     image: &Image,
     nodes: &[proto::NodeUploads],
+    has_leader: bool,
     (interval, check_interval): (Duration, Duration),
     now_ms: i64,
 ) -> (BackupHealth, String) {
@@ -169,6 +179,10 @@ fn health(
             _ => format!("node {}: {}", node.node, node.message),
         };
         return (node.health(), message);
+    }
+    if !has_leader {
+        let why = "no backup is taken while the metadata has no leader";
+        return (BackupHealth::Failing, why.to_owned());
     }
     let Some(last) = image.last_backup() else {
         let why = "the first backup has not been taken yet";
@@ -265,7 +279,10 @@ mod tests {
             (check(backup, now_ms, true), BackupHealth::Healthy),
         ] {
             cluster.done(command);
-            assert_eq!(health(&cluster.image(), &[], INTERVALS, now_ms).0, expected);
+            assert_eq!(
+                health(&cluster.image(), &[], true, INTERVALS, now_ms).0,
+                expected
+            );
         }
     }
 
@@ -321,7 +338,7 @@ mod tests {
     fn the_health_follows_the_last_backup_unless_a_node_has_a_problem() {
         use BackupHealth::{Failing, Healthy, Incomplete, Late, NoBackup, NotOwner, ReadOnly};
         let at = |image: &Image, minutes: i64, nodes: &[proto::NodeUploads]| {
-            health(image, nodes, INTERVALS, minutes * MINUTE_MS)
+            health(image, nodes, true, INTERVALS, minutes * MINUTE_MS)
         };
         let mut cluster = Cluster::of(1);
         let timeline = cluster.own_store();
@@ -342,6 +359,8 @@ mod tests {
             (Healthy, String::new())
         );
         assert_eq!(at(&image, 17, &[]).0, Late);
+        let without_leader = health(&image, &[report(0, Healthy)], false, INTERVALS, 0);
+        assert_eq!(without_leader.0, Failing);
         let nodes = [report(0, ReadOnly), report(1, Failing), report(2, Failing)];
         assert_eq!(at(&image, 0, &nodes), (Failing, "node 1: why".to_owned()));
         let nodes = [report(0, Failing), report(1, NotOwner)];

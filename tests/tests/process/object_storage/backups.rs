@@ -88,6 +88,7 @@ fn backups_are_taken_listed_dumped_and_verified() {
     assert_fails(&too_long, 2, "from 1 ms to 1 hour");
     assert_fails(&on_node(&node, &["backup", "reset"]), 1, store.url());
     the_status_and_the_metrics_show(&node, &backup);
+    the_status_shows_a_failed_request_until_the_store_is_back(&node, &store);
     node.stop();
 
     let listed = on_store(&store, &["list", "--output", "json"]).json();
@@ -142,6 +143,20 @@ fn the_status_and_the_metrics_show(node: &Node, backup: &Value) {
         status["remote_bytes"]
     );
     assert!(value("chronik_remote_transferred_bytes_total{operation=\"put\"}") > 150_000.0);
+}
+
+fn the_status_shows_a_failed_request_until_the_store_is_back(node: &Node, store: &TestStore) {
+    let away = store.path().with_extension("away");
+    std::fs::rename(store.path(), &away).expect("the directory is ours");
+    let failed = on_node(node, &["backup", "now"]);
+    let status = storage_status(node);
+    std::fs::rename(&away, store.path()).expect("the directory is ours");
+    assert_fails(&failed, 1, "does not exist");
+    assert_eq!(status["health"], "failing", "{status}");
+    assert!(status.to_string().contains("does not exist"), "{status}");
+    wait_until("healthy backups", || {
+        storage_status(node)["health"] == "healthy"
+    });
 }
 
 /// Returns the keys of the objects, oldest first.
