@@ -339,6 +339,7 @@ fn a_topic_from_a_damaged_backup_gets_a_warning_and_leaves_the_next_backup_whole
         stuck.stderr.contains(&format!("backup {name} is damaged")),
         "{stuck:?}"
     );
+    assert!(stuck.stderr.contains("delete topic again"), "{stuck:?}");
     let answer = as_operator(&node, "backup skip-lost again --yes", "").expect_success();
     assert!(answer.contains("gives up 2 offsets"), "{answer}");
     wait_for_log_line(&node, "the log continues the one in the object store");
