@@ -2,7 +2,6 @@
 
 import contextlib
 import functools
-import http.client
 import json
 import os
 import signal
@@ -20,7 +19,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "python"))
 
 from chronik_tests import waiting
 from chronik_tests.command import BINARY as BINARY, CACHE as CACHE, chronik as chronik, volume as volume
-from chronik_tests.node import metric, resident_mebibytes as resident_mebibytes
+from chronik_tests.node import answers as answers, fetch as fetch, metric, resident_mebibytes as resident_mebibytes
 from chronik_tests.side import CHRONIK, HTTP_OFFSET, KAFKA as KAFKA, PORT as PORT, SideCluster as SideCluster
 from chronik_tests.store import BUCKET as BUCKET, seaweedfs as seaweedfs, store_settings as store_settings
 
@@ -74,16 +73,6 @@ def cluster(
 
 def wait_until(what: str, condition: Callable[[], bool], interval_seconds: float = 0.1) -> None:
     waiting.wait_until(what, condition, interval_seconds, TIMEOUT_SECONDS)
-
-
-def http_request(port: int, method: str, path: str, body: bytes = b"") -> str:
-    """The body of the response. Raises OSError unless it is a success."""
-    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=60)) as connection:
-        connection.request(method, path, body or None)
-        response = connection.getresponse()
-        if response.status // 100 != 2:
-            raise OSError(f"{method} {path}: {response.status}")
-        return response.read().decode()
 
 
 def read_metric(name: str, node: int = 1) -> float:

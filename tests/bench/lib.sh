@@ -18,6 +18,15 @@ record() { # CASE METRIC SIDE VALUE
 # Prints a number or a list of numbers of the JSON line on standard input.
 field() { sed -n "s/.*\"$1\":\(\[[0-9,]*\]\|[0-9.]*\).*/\1/p"; } # NAME
 
+# Repeats a command that runs `bench leader`, until each partition has three replicas in its ISR. Returns 1 if SECONDS
+# reaches the deadline first.
+wait_until_in_sync() { # DEADLINE COMMAND...
+  until [[ $("${@:2}") == *'"in_sync":3'* ]]; do
+    ((SECONDS < $1)) || return 1
+    sleep 0.1
+  done
+}
+
 # Removes Kafka and Chronik from the subdirectories of these names, and then the directory.
 remove_both_sides() { # DIRECTORY
   "$kafka" down --dir "$1/kafka" --wipe

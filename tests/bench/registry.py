@@ -18,9 +18,9 @@ from pathlib import Path
 from harness import (
     Cluster,
     SideCluster,
+    answers,
     chronik,
     cluster,
-    http_request,
     print_table,
     record,
     resident_mebibytes,
@@ -68,11 +68,8 @@ def leader_when_in_sync(brokers: Cluster) -> int:
     return partition()["leader"][0]
 
 
-def answers(port: int) -> bool:
-    try:
-        return bool(http_request(port, "GET", "/subjects/topic-0-value/versions/1"))
-    except OSError:
-        return False
+def serves_schemas(port: int) -> bool:
+    return answers(f"http://127.0.0.1:{port}/subjects/topic-0-value/versions/1")
 
 
 def lookup_ms(port: int, versions: int) -> float:
@@ -92,7 +89,7 @@ def measure_round(brokers: Cluster, folder: Path, versions: int) -> dict[str, fl
     leader = leader_when_in_sync(brokers)
     ports = {node: registry_port(folder, node) for node in NODES}
     other = next(node for node in NODES if node != leader)
-    wait_until("the registry", lambda: answers(ports[other]))
+    wait_until("the registry", lambda: serves_schemas(ports[other]))
     figures = {
         "lookup on the leader, ms": lookup_ms(ports[leader], versions),
         "lookup on another node, ms": lookup_ms(ports[other], versions),
@@ -103,7 +100,7 @@ def measure_round(brokers: Cluster, folder: Path, versions: int) -> dict[str, fl
     before = sum(resident_mebibytes(pid, "RssAnon") for pid in survivors)
     start = time.monotonic()
     side.control("kill", leader)
-    wait_until("the failover", lambda: answers(ports[other]), 0.01)
+    wait_until("the failover", lambda: serves_schemas(ports[other]), 0.01)
     figures["failover, s"] = time.monotonic() - start
     figures["memory of the new leader grows, MiB"] = (
         sum(resident_mebibytes(pid, "RssAnon") for pid in survivors) - before

@@ -16,8 +16,9 @@ import tempfile
 import time
 from collections.abc import Iterable
 from pathlib import Path
+from urllib.request import Request
 
-from harness import Cluster, chronik, cluster, http_request, print_table, record, spread, tool
+from harness import Cluster, chronik, cluster, fetch, print_table, record, spread, tool
 from registry import leader_when_in_sync, registry_port
 
 ROUNDS = int(os.environ.get("ROUNDS", "30"))
@@ -35,7 +36,8 @@ def register(port: int, subject: str, numbers: Iterable[int]) -> None:
     for number in numbers:
         fields = [{"name": f"f{number}", "type": "int", "default": 0}]
         schema = json.dumps({"type": "record", "name": "R", "fields": fields})
-        http_request(port, "POST", f"/subjects/{subject}/versions", json.dumps({"schema": schema}).encode())
+        url, body = f"http://127.0.0.1:{port}/subjects/{subject}/versions", json.dumps({"schema": schema}).encode()
+        fetch(Request(url, body, {"Content-Type": "application/json"}))
 
 
 def cpu_for_a_record(node: Cluster, port: int, topic: str, size: int, ids: int, setting: str) -> float:
@@ -79,7 +81,7 @@ def lookup_and_cpu(leader: int, port: int) -> tuple[float, float]:
     before, start, times = cpu_seconds(), time.monotonic(), []
     while time.monotonic() < start + SECONDS:
         sent = time.perf_counter()
-        http_request(port, "GET", "/subjects/t-value/versions/1")
+        fetch(f"http://127.0.0.1:{port}/subjects/t-value/versions/1")
         times.append((time.perf_counter() - sent) * 1000)
         time.sleep(0.02)
     return statistics.median(times), 100 * (cpu_seconds() - before) / (time.monotonic() - start)

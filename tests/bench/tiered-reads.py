@@ -27,7 +27,7 @@ from harness import (
     Cluster,
     chronik,
     cluster,
-    http_request,
+    fetch,
     read_metric,
     record,
     resident_mebibytes,
@@ -105,7 +105,7 @@ def download(keys: list[str]) -> int:
 
 
 def compare_rates() -> None:
-    listing = http_request(S3_PORT, "GET", f"/{BUCKET}?list-type=2&prefix=cluster/logs/")
+    listing = fetch(f"http://127.0.0.1:{S3_PORT}/{BUCKET}?list-type=2&prefix=cluster/logs/").decode()
     keys = re.findall("<Key>(.*?)</Key>", listing)
     sides: dict[str, Callable[[], int]] = {
         "plain download": lambda: download(keys),

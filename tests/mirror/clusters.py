@@ -6,15 +6,13 @@ import subprocess
 from pathlib import Path
 
 from chronik_tests.cluster import Cluster
-from chronik_tests.command import try_chronik
+from chronik_tests.command import QUICK_JVM, try_chronik
 from chronik_tests.side import GRPC_OFFSET, KAFKA, PORT
 from chronik_tests.waiting import PATIENCE
 
 HERE = Path(__file__).resolve().parent
 TOOL = os.environ["MIRROR_TOOL"]
 KAFKA_PORT, CHRONIK_PORT = PORT, PORT + 100
-# Brokers that run for seconds need half the CPU time without the optimising compiler.
-QUICK_JVM = "-XX:TieredStopAtLevel=1"
 
 
 class Kafka(Cluster):

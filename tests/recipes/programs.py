@@ -4,12 +4,11 @@ import os
 import subprocess
 import zlib
 
-from chronik_tests.command import CACHE
+from chronik_tests.command import CACHE, QUICK_JVM
 from chronik_tests.waiting import PATIENCE, wait_until
 
 from page import HERE
 
-QUICK_JVM = "-XX:TieredStopAtLevel=1"
 JVM_FLAGS = [QUICK_JVM, "-XX:+UseSerialGC", "-Xmx512m"]
 
 

@@ -1,4 +1,4 @@
-"""Runs `chronik` and tests/disk/volume."""
+"""Runs `chronik` and tests/disk/volume, and has what other commands share."""
 
 import os
 import subprocess
@@ -9,6 +9,8 @@ TESTS = Path(__file__).resolve().parents[2]
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "chronik"
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR") or TESTS.parent / "target")
 BINARY = os.path.abspath(os.environ.get("CHRONIK_BIN") or TARGET / "release/chronik")
+# A JVM that runs for seconds needs half the CPU time without the optimising compiler.
+QUICK_JVM = "-XX:TieredStopAtLevel=1"
 
 
 def try_chronik(
