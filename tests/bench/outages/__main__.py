@@ -1,20 +1,21 @@
 """Runs the cases, and prints a row for each. The exit code is 1 if Chronik misses a goal, or a case can't be run."""
 
 import argparse
+import math
 import os
 import re
 import shutil
 import sys
 from concurrent.futures import ProcessPoolExecutor
 
-from harness import BINARY, KAFKA, print_table, run
+from harness import BINARY, KAFKA, print_table, record, run
 
 from . import clients
 from .brokers import CHRONIK_SIDE, KAFKA_SIDE
 from .faults import FAULTS
-from .goals import Verdict
+from .goals import REACTION_SECONDS, Verdict
 from .roles import Role
-from .trial import Case, Outcome, run_case
+from .trial import Case, Outcome, exit_on_sigterm, run_case
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -24,7 +25,13 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--rounds", type=int, default=1, help="how often each case runs (default: 1)")
     parser.add_argument("--jobs", type=int, default=1, help="cases at the same time; latencies need 1 (the default)")
     parser.add_argument("--keep", action="store_true", help="keep the logs of the nodes and the clients")
+    parser.add_argument("--max-seconds", type=float, default=math.inf, help="shorten each fault, for a trial")
+    parser.add_argument(
+        "--no-goals", action="store_true", help="succeed despite missed goals, unless records are missing"
+    )
     arguments = parser.parse_args()
+    if not arguments.max_seconds > REACTION_SECONDS + 1:
+        parser.error(f"--max-seconds must be more than {REACTION_SECONDS + 1}")
     if min(arguments.rounds, arguments.jobs) < 1:
         parser.error("--rounds and --jobs must be at least 1")
     try:
@@ -64,6 +71,12 @@ def cells(outcome: Outcome) -> list[str]:
     return [*applications, "; ".join(map(show, outcome.findings))]
 
 
+def record_figures(case: Case, outcome: Outcome) -> None:
+    for libraries, figures in outcome.figures.items():
+        for metric, value in figures.items():
+            record(f"{case.role}: {case.fault_name}, {libraries}", metric, value, side=case.side.name.lower())
+
+
 def main() -> None:
     arguments = parse_arguments()
     cases = [it for it in all_cases() if arguments.only.search(str(it))]
@@ -76,20 +89,26 @@ def main() -> None:
     cases = [it for it in cases for _ in range(arguments.rounds)]
     print("Each cell has the producer, and then the consumer. What misses its goal is bold.\n")
     print_table(["case", *clients.PROGRAMS, "also"], [])
-    missed, broken = 0, 0
+    ours: list[Outcome] = []
+    broken = 0
+    exit_on_sigterm()
     pool = ProcessPoolExecutor(arguments.jobs, max_tasks_per_child=1)
     try:
-        for case, future in [(it, pool.submit(run_case, it, arguments.keep)) for it in cases]:
+        for case, future in [(it, pool.submit(run_case, it, arguments.keep, arguments.max_seconds)) for it in cases]:
             if error := future.exception():
                 broken += 1
                 print(f"{case} could not be run: {error}", file=sys.stderr)
             else:
-                missed += case.side == CHRONIK_SIDE and not future.result().is_met()
+                if case.side == CHRONIK_SIDE:
+                    ours.append(future.result())
+                record_figures(case, future.result())
                 print("|", " | ".join([str(case), *cells(future.result())]), "|", flush=True)
     finally:
         pool.shutdown(cancel_futures=True)
+    missed = sum(not it.is_met() for it in ours)
     print(f"\nOf {len(cases)} runs, Chronik missed a goal in {missed}, and {broken} could not be run.")
-    sys.exit(1 if missed or broken else 0)
+    has_passed = all(it.has_all_records for it in ours) if arguments.no_goals else not missed
+    sys.exit(0 if has_passed and not broken else 1)
 
 
 if __name__ == "__main__":

@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from chronik_tests.command import volume
 from chronik_tests.network import CLIENTS, drop, packets
@@ -56,15 +56,23 @@ class Fault:
     has_volumes: bool = False
     has_recommended_settings: bool = False
     has_acks_1_producer: bool = False
+    # Undoes what else it has left in place than dropped packets and slow DNS.
+    repair: Callable[[Scene], None] = lambda _: None
+
+    def shortened(self, seconds: float) -> Fault:
+        return replace(self, seconds=min(self.seconds, seconds), healthy_seconds=min(self.healthy_seconds, seconds))
 
 
 def slow_syncs(milliseconds: int) -> Fault:
     def inject(scene: Scene) -> None:
         volume("slow", scene.brokers.volume(scene.placement.faulty), milliseconds)
 
+    def repair(scene: Scene) -> None:
+        volume("resume", scene.brokers.volume(scene.placement.faulty))
+
     seconds = 60 + goals.REACTION_SECONDS
     name = f"disk slower by {milliseconds} ms"
-    return Fault(name, inject, goals.healthy_latency, seconds, healthy_seconds=60, has_volumes=True)
+    return Fault(name, inject, goals.healthy_latency, seconds, healthy_seconds=60, has_volumes=True, repair=repair)
 
 
 def broken_link(is_to_controller: bool, is_one_way: bool) -> Fault:
@@ -77,6 +85,14 @@ def broken_link(is_to_controller: bool, is_one_way: bool) -> Fault:
 
     name = f"link to {'the controller' if is_to_controller else 'another node'} broken{' one way' * is_one_way}"
     return Fault(name, inject, goals.short_pause, roles=(Role.LEADER, Role.FOLLOWER) if is_to_controller else (*Role,))
+
+
+def kill(scene: Scene) -> None:
+    scene.brokers.cluster.control("kill", scene.placement.faulty)
+
+
+def start(scene: Scene) -> None:
+    scene.brokers.cluster.control("start", scene.placement.faulty)
 
 
 def block_replication(scene: Scene) -> None:
@@ -116,19 +132,20 @@ def interrupt_with_slow_dns(scene: Scene) -> None:
 
 
 def restart_with_slow_dns(scene: Scene) -> None:
-    brokers, node = scene.brokers, scene.placement.faulty
+    brokers = scene.brokers
     scene.name_server.delay_seconds = 5
-    brokers.cluster.control("kill", node)
+    kill(scene)
     if not scene.wait_for(lambda: brokers.isr_sizes(TOPIC) == {2}):
         raise TimeoutError("the killed node has stayed in an ISR")
     started = time.time()
-    brokers.cluster.control("start", node)
+    start(scene)
     has_rejoined = scene.wait_for(lambda: brokers.isr_sizes(TOPIC) == {3})
     text = f"{'in sync' if has_rejoined else 'not in sync'} {time.time() - started:.0f} s after its start"
     scene.findings.append(Verdict(text, has_rejoined))
 
 
 FAULTS = [
+    Fault("killed", kill, goals.bounded_pause, seconds=30, repair=start),
     *map(slow_syncs, (50, 200, 3000)),
     *(broken_link(is_to_controller, is_one_way) for is_to_controller in (True, False) for is_one_way in (False, True)),
     Fault("replication port blocked", block_replication, goals.short_pause),

@@ -1,6 +1,6 @@
 """What applications may notice of a fault. A goal turns what one has seen into a figure, and judges that."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -26,6 +26,30 @@ class Observation:
     healthy: Period
     faulty: Period
 
+    @property
+    def pause(self) -> Period:
+        """The longest one during the fault."""
+        return self.timeline.longest_pause(self.kind, self.faulty)
+
+    @property
+    def is_still_paused(self) -> bool:
+        """Whether that pause has lasted until the end of the case."""
+        return self.pause.end == self.faulty.end and self.pause.seconds >= LEAST_PAUSE_SECONDS
+
+    @property
+    def settled_p99(self) -> float:
+        """During the fault, after the time in which the cluster may work around it."""
+        return self.timeline.p99(self.kind, self.sent, Period(self.faulty.start + REACTION_SECONDS, self.faulty.end))
+
+
+def worst_figures(observations: Sequence[Observation]) -> dict[str, float]:
+    """The samples for the manual, by their metric."""
+    return {
+        "longest pause s": max(it.pause.seconds for it in observations),
+        "clients still paused": sum(it.is_still_paused for it in observations),
+        "p99 ms": 1000 * max(it.settled_p99 for it in observations),
+    }
+
 
 class Verdict(NamedTuple):
     figure: str
@@ -36,8 +60,8 @@ Goal = Callable[[Observation], Verdict]
 
 
 def pause_within(seen: Observation, seconds: float) -> Verdict:
-    pause = seen.timeline.longest_pause(seen.kind, seen.faulty)
-    if pause.end == seen.faulty.end and pause.seconds >= LEAST_PAUSE_SECONDS:
+    pause = seen.pause
+    if seen.is_still_paused:
         return Verdict(f"over {pause.seconds:.0f} s", False)
     return Verdict(f"{pause.seconds:.1f} s", pause.seconds <= seconds)
 
@@ -67,6 +91,5 @@ def few_pauses(seen: Observation) -> Verdict:
 
 
 def healthy_latency(seen: Observation) -> Verdict:
-    settled = Period(seen.faulty.start + REACTION_SECONDS, seen.faulty.end)
-    before, after = (seen.timeline.p99(seen.kind, seen.sent, it) for it in (seen.healthy, settled))
+    before, after = seen.timeline.p99(seen.kind, seen.sent, seen.healthy), seen.settled_p99
     return Verdict(f"{before * 1000:.0f} → {after * 1000:.0f} ms", after <= 2 * before)

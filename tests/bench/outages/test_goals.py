@@ -65,3 +65,17 @@ class Latency(unittest.TestCase):
     def test_records_that_never_arrive_count(self) -> None:
         seen = observe(lambda _, due: due + 0.01 if due < 100 else None)
         self.assertEqual(goals.healthy_latency(seen), ("10 → 19500 ms", False))
+
+
+class Figures(unittest.TestCase):
+    def test_the_worst_client_counts(self) -> None:
+        slow = observe(lambda _, due: due + 0.2)
+        figures = goals.worst_figures([with_pauses(), with_pauses((0, 61, 64)), slow])
+        self.assertAlmostEqual(figures["longest pause s"], 3)
+        self.assertAlmostEqual(figures["p99 ms"], 200)
+        self.assertEqual(figures["clients still paused"], 0)
+
+    def test_a_pause_that_has_not_ended_is_reported_beside_a_longer_one(self) -> None:
+        figures = goals.worst_figures([with_pauses((0, 61, 81)), with_pauses((0, 117, 130))])
+        self.assertAlmostEqual(figures["longest pause s"], 20)
+        self.assertEqual(figures["clients still paused"], 1)

@@ -1,10 +1,11 @@
 """One fault on one node of a new cluster, from its start to the check that no record is lost."""
 
 import contextlib
+import signal
+import sys
 import time
 from dataclasses import dataclass
 
-from chronik_tests.command import volume
 from chronik_tests.network import drop, new_network
 from harness import wait_until
 
@@ -35,14 +36,23 @@ class Outcome:
     # For each library, its producer and its consumer.
     applications: dict[str, tuple[Verdict, ...]]
     findings: list[Verdict]
+    has_all_records: bool
+    # For each library and for "all", the values by their metric.
+    figures: dict[str, dict[str, float]]
 
     def is_met(self) -> bool:
         return all(it.is_met for verdicts in (*self.applications.values(), self.findings) for it in verdicts)
 
 
-def run_case(case: Case, keeps_logs: bool) -> Outcome:
+def exit_on_sigterm() -> None:
+    """Without this, a case would leave its volumes behind."""
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("interrupted"))
+
+
+def run_case(case: Case, keeps_logs: bool, max_seconds: float) -> Outcome:
     """Needs a process of its own, because that stays in the network of the case."""
-    fault = next(it for it in FAULTS if it.name == case.fault_name)
+    exit_on_sigterm()
+    fault = next(it for it in FAULTS if it.name == case.fault_name).shortened(max_seconds)
     with new_network(keeps_folder=keeps_logs) as folder:
         name_server = NameServer()
         with running(case.side, folder, fault.has_volumes) as brokers:
@@ -99,23 +109,25 @@ def observe(fault: Fault, role: Role, brokers: Brokers, name_server: NameServer)
 
     if acks_1 := timelines.pop(ACKS_1, None):
         scene.findings.append(check_acks_1(brokers, acks_1, faulty))
-    scene.findings += check_records(brokers, list(timelines.values()))
+    missing_records = check_records(brokers, list(timelines.values()))
     all_sent = {key: due for it in timelines.values() for key, due in it.times("sent").items()}
-    verdicts = {
-        library: tuple(
-            fault.goal(Observation(library, kind, timeline, sent, healthy, faulty))
+    observations = {
+        library: [
+            Observation(library, kind, timeline, sent, healthy, faulty)
             for kind, sent in (("ack", timeline.times("sent")), ("read", all_sent))
-        )
+        ]
         for library, timeline in timelines.items()
     }
-    return Outcome(verdicts, scene.findings)
+    verdicts = {library: tuple(map(fault.goal, seen)) for library, seen in observations.items()}
+    observations["all"] = [it for seen in observations.values() for it in seen]
+    figures = {clients: goals.worst_figures(seen) for clients, seen in observations.items()}
+    return Outcome(verdicts, scene.findings + missing_records, not missing_records, figures)
 
 
 def end_fault(fault: Fault, scene: Scene) -> None:
     drop()
     scene.name_server.delay_seconds = 0
-    if fault.has_volumes:
-        volume("resume", scene.brokers.volume(scene.placement.faulty))
+    fault.repair(scene)
 
 
 def stored_keys(brokers: Brokers, topic: str) -> set[str]:
