@@ -15,7 +15,7 @@ from pathlib import Path
 from . import REPOSITORY, FiguresError
 from .measurement import Job, Measurement, Series, write_atomically
 from .render import Report, Table, check_markers, render_page
-from .subject import Binary, build, check_clean, describe_machine, dist_path, named_binary
+from .subject import Binary, build, check_clean, check_writeback, describe_machine, dist_path, named_binary
 from .tables import PAGES
 
 Pages = Mapping[str, Mapping[str, Table]]
@@ -66,6 +66,8 @@ class Run:
         selected, named = self.selected(), named_binary(self.root, self.variables)
         if not (self.trial and named):
             check_clean(self.root, self.pages)
+        if not self.trial:
+            check_writeback()
         for page, tables in self.pages.items():
             check_markers(page, (self.root / page).read_text(encoding="utf-8"), tables)
         self.store.mkdir(parents=True, exist_ok=True)

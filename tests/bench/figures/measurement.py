@@ -6,26 +6,27 @@ import hashlib
 import json
 import os
 import re
+import shlex
 import signal
 import subprocess
 import time
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO
 
 from . import FiguresError
-from .subject import stolen_seconds
+from .subject import check_writeback, stolen_seconds
 
-# Only a benchmark that hangs takes so long.
-TIMEOUT_SECONDS = 2400
+# Only a benchmark that hangs takes so long. The steady load on three nodes needs half of it if Kafka never gets warm.
+TIMEOUT_SECONDS = 5400
 # For stopping its brokers and removing its volumes.
 CLEANUP_SECONDS = 200
 # The share of a measurement's time for which the hypervisor may run other machines. It comes in bursts, so with an
 # average of 13 %, single cases were ten times slower.
 MAX_STEAL = 0.05
 # A benchmark inherits only these variables. Another, such as ROUNDS, would change it but not its definition.
-INHERITED = re.compile(r"PATH|HOME|LANG|TMPDIR|XDG_\w+|GO\w+|JAVA_HOME|MAVEN_\w+|SSL_CERT_\w+|(?i:\w+_proxy)")
+INHERITED = re.compile(r"PATH|HOME|LANG|TMPDIR|XDG_\w+|GO\w+|JAVA_HOME|MAVEN_\w+|PIP_\w+|SSL_CERT_\w+|(?i:\w+_proxy)")
 # The files that a measurement depends on, besides its script and its own `sources`.
 SHARED_SOURCES = (
     "tests/go.mod",
@@ -41,7 +42,7 @@ SHARED_SOURCES = (
 @dataclass(frozen=True)
 class Measurement:
     name: str
-    # A script, as a path in the repository, and its arguments.
+    # A script, as a path in the repository, and its arguments, quoted as in a shell.
     command: str
     # Words such as NAME=VALUE, which are variables, and further arguments: for a real run, and for a trial.
     size: str = ""
@@ -50,7 +51,7 @@ class Measurement:
     runs: int = 1
     # Patterns of further files that it depends on.
     sources: tuple[str, ...] = ()
-    # Whether it is `compare`, which is told to run the cases that the pages show.
+    # Whether it is `compare`, which is told to run only the cases and the sides that the pages show.
     is_matrix: bool = False
 
     @property
@@ -66,6 +67,8 @@ class Series:
     case: str
     metric: str
     side: str = "chronik"
+    # Whether the tables put Kafka's figure beside it.
+    has_kafka: bool = True
 
 
 @dataclass
@@ -89,18 +92,22 @@ def write_atomically(path: Path, text: str) -> None:
     temporary.replace(path)
 
 
+def any_case(series: Iterable[Series]) -> str:
+    """A regular expression that matches only their cases."""
+    return f"^({'|'.join(sorted({re.escape(it.case) for it in series}))})$"
+
+
 class Job:
     """A measurement with the series that the pages need of it, and the file of its result."""
 
     def __init__(self, root: Path, store: Path, machine: str, needed: list[Series], is_trial: bool) -> None:
         self.root, self.needed, self.measurement = root, needed, needed[0].measurement
-        words = (
-            f"{self.measurement.command} {self.measurement.trial_size if is_trial else self.measurement.size}".split()
-        )
+        size = self.measurement.trial_size if is_trial else self.measurement.size
+        words = shlex.split(f"{self.measurement.command} {size}")
         self.variables = dict(word.split("=", 1) for word in words if re.match(r"[A-Z_]+=", word))
         self.command = [word for word in words if not re.match(r"[A-Z_]+=", word)]
         if self.measurement.is_matrix:
-            self.command += ["-only", f"^({'|'.join(sorted({re.escape(it.case) for it in needed}))})$"]
+            self.command += ["-only", any_case(needed), "-kafka", any_case(it for it in needed if it.side == "kafka")]
         self.is_trial = is_trial
         self.runs = 1 if is_trial else self.measurement.runs
         self.definition = {
@@ -152,8 +159,10 @@ class Job:
             if missing := self.missing(result):
                 raise FiguresError(f"it has not measured {missing[0]}" + " and more" * (len(missing) > 1))
             steal = (stolen_seconds() - stolen) / (time.monotonic() - start)
-            if steal > MAX_STEAL and not self.is_trial:
-                raise FiguresError(f"the host is busy: steal time was {steal:.1%}, and may be {MAX_STEAL:.0%}")
+            if not self.is_trial:
+                check_writeback()
+                if steal > MAX_STEAL:
+                    raise FiguresError(f"the host is busy: steal time was {steal:.1%}, and may be {MAX_STEAL:.0%}")
         except (FiguresError, OSError, ValueError) as error:
             tail = "\n".join(log.read_text(errors="replace").splitlines()[-8:])
             raise FiguresError(f"{error}. The end of {log}:\n{tail}") from error

@@ -40,7 +40,15 @@ class Lowest:
     candidates: Mapping[str, Series]
 
 
-Cell = str | Series | Ratio | Lowest
+@dataclass
+class Pause:
+    """Its length is only a lower bound if a round has ended while clients were still paused."""
+
+    length: Series
+    still_paused: Series
+
+
+Cell = str | Series | Ratio | Lowest | Pause
 
 
 def of_kafka(series: Series) -> Series:
@@ -55,6 +63,8 @@ def series_of(cell: Cell) -> list[Series]:
             return [cell.dividend, cell.divisor]
         case Lowest():
             return list(cell.candidates.values())
+        case Pause():
+            return [cell.length, cell.still_paused]
         case str():
             return []
 
@@ -87,6 +97,8 @@ def render_cell(cell: Cell, report: Report) -> str:
         case Lowest():
             name = min(cell.candidates, key=lambda name: statistics.median(report.values(cell.candidates[name])))
             return f"{render_cell(cell.candidates[name], report)} ({name})"
+        case Pause():
+            return "at least " * any(report.values(cell.still_paused)) + render_cell(cell.length, report)
         case str():
             return cell
 

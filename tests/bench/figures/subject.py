@@ -11,6 +11,10 @@ from pathlib import Path
 
 from . import FiguresError
 
+VM_SETTINGS = Path("/proc/sys/vm")
+# Linux's defaults. With longer times it may write none of Kafka's records during a run.
+WRITEBACK_DEFAULTS = {"dirty_expire_centisecs": "3000", "dirty_writeback_centisecs": "500"}
+
 
 @dataclass(frozen=True)
 class Binary:
@@ -36,6 +40,15 @@ def check_clean(root: Path, pages: Collection[str]) -> None:
     """The commit must describe the binary and the benchmarks, so only the pages that are written may differ from it."""
     if changes := git(root, "status", "--porcelain", "--untracked-files=all", "--", ".", *(f":!{it}" for it in pages)):
         raise FiguresError(f"commit or remove these changes first:\n{changes}")
+
+
+def check_writeback() -> None:
+    """These settings affect the whole machine, so changing them is left to its owner."""
+    for name, default in WRITEBACK_DEFAULTS.items():
+        if (value := (VM_SETTINGS / name).read_text().strip()) != default:
+            raise FiguresError(
+                f"vm.{name} is {value}, but the figures need Linux's default: sysctl vm.{name}={default}"
+            )
 
 
 def dist_path(root: Path, variables: Mapping[str, str]) -> Path:

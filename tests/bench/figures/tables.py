@@ -1,19 +1,20 @@
 """The measurements, and the tables that each page has of them. Only what a table shows is measured."""
 
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 
 from .measurement import Measurement, Series
-from .render import Lowest, Ratio, Table, of_kafka
+from .render import Cell, Lowest, Pause, Ratio, Table, of_kafka
 
 # Takes a case of one setup (peer/cmd/compare/matrix.go) and a metric.
 Setup = Callable[[str, str], Series]
 
 
-def matrix(name: str, setup: str, seconds: int = 3) -> Setup:
+def matrix(name: str, setup: str, seconds: int = 3, warmup: int = 2, flags: str = "") -> Setup:
     measurement = Measurement(
         name,
-        "tests/bench/run",
-        size=f"-rounds 3 -warmup 2 -seconds {seconds}",
+        f"tests/bench/run {flags}",
+        size=f"-rounds 3 -warmup {warmup} -seconds {seconds}",
         trial_size="-rounds 1 -warmup 1 -seconds 1 -jit-seconds 0",
         sources=("tests/disk/volume*",),
         is_matrix=True,
@@ -25,13 +26,52 @@ def matrix(name: str, setup: str, seconds: int = 3) -> Setup:
     return series
 
 
+def alone(setup: Setup) -> Setup:
+    """Without Kafka, whose warm-up takes up to six minutes for each node."""
+    return lambda case, metric: replace(setup(case, metric), has_kafka=False)
+
+
 one_node = matrix("one-node", "standalone")
-three_nodes = matrix("three-nodes", "3 nodes")
+three_nodes = alone(matrix("three-nodes", "3 nodes"))
 volume = matrix("volume", "volume")
-two_volumes = matrix("two-volumes", "2 volumes of 60 MB/s")
+two_volumes = alone(matrix("two-volumes", "2 volumes of 60 MB/s"))
 # Up to 20,000 records are on their way when a round of these begins and ends, which must be a small part of it.
 applications = matrix("applications", "applications on 1 node", seconds=8)
-replicated_applications = matrix("replicated-applications", "applications on 3 nodes", seconds=8)
+replicated_applications = alone(matrix("replicated-applications", "applications on 3 nodes", seconds=8))
+# A case takes 3.6 minutes for each side.
+steady_node = matrix("steady-one-node", "steady on a volume", seconds=60, warmup=5, flags="-steady")
+steady_nodes = matrix(
+    "steady-three-nodes", "steady on 3 nodes with a volume each", seconds=60, warmup=5, flags="-steady"
+)
+
+
+def outage(name: str, fault: str) -> Callable[[str, str], list[Series]]:
+    """A fault of a leader (outages/faults.py). Takes a library or "all", and a metric, and returns both sides.
+
+    A goal that Chronik misses must not keep the figure from the manual, hence `--no-goals`.
+    """
+    sources = ["tests/bench/outages/**/*.py", "tests/bench/outages/**/*.go", "tests/clients/requirements.txt"]
+    sources += ["tests/java/run", "tests/java/pom.xml", "tests/java/OutageClient.java", "tests/disk/volume*"]
+    measurements = {
+        side.lower(): Measurement(
+            prefix + name,
+            f"tests/bench/outages/run --no-goals '^{side}, leader: {fault}$'",
+            trial_size="--max-seconds 15",
+            runs=3,
+            sources=tuple(sources),
+        )
+        for side, prefix in [("Chronik", ""), ("Kafka", "kafka-")]
+    }
+
+    def series(clients: str, metric: str) -> list[Series]:
+        return [Series(it, f"leader: {fault}, {clients}", metric, side) for side, it in measurements.items()]
+
+    return series
+
+
+killed = outage("killed", "killed")
+cut_off = outage("cut-off", "cut off from the nodes")
+slow_disk = outage("slow-disk", "disk slower by 200 ms")
 
 FAILOVER = Measurement("failover", "tests/bench/failover", "ROUNDS=6", "ROUNDS=1", runs=3)
 KAFKA_FAILOVER = Measurement(
@@ -59,18 +99,23 @@ TASKS, PING = "128 tasks acks=all, 256 B", "ping acks=all, 256 B"
 FLOOD, BULK, DURABLE_FLOOD = "flood acks=1, 256 B", "flood acks=1, 1 KiB", "flood acks=all, 256 B"
 RATE, CPU, P50, P99 = "records/s", "CPU µs/record", "p50 ms", "p99 ms"
 CONSUMER_P99, JIT = "p99 ms to the consumer", "JIT compiler, % of CPU"
+LIGHT_LOAD, MEDIUM_LOAD = "5 MB/s, 12 partitions", "10 MB/s, 100 partitions"
 
 
-def with_kafka(series: Series) -> list[Series]:
-    return [series, of_kafka(series)]
+def kafka_cell(series: Series) -> Cell:
+    return of_kafka(series) if series.has_kafka else ""
+
+
+def with_kafka(series: Series) -> list[Cell]:
+    return [series, kafka_cell(series)]
 
 
 def beside_kafka(title: str, rows: Mapping[str, Series]) -> Table:
     return Table([title, "Chronik", "Kafka"], {label: with_kafka(series) for label, series in rows.items()})
 
 
-def with_ratio(series: Series) -> list[Series | Ratio]:
-    return [series, Ratio(series, of_kafka(series))]
+def with_ratio(series: Series) -> list[Cell]:
+    return [series, Ratio(series, of_kafka(series)) if series.has_kafka else ""]
 
 
 def throughput(title: str, rows: list[tuple[str, Setup, str]]) -> Table:
@@ -78,7 +123,7 @@ def throughput(title: str, rows: list[tuple[str, Setup, str]]) -> Table:
     return Table(
         [title, "records/s", "to Kafka", "CPU per record, µs", "to Kafka", "JIT, %"],
         {
-            label: [*with_ratio(setup(case, RATE)), *with_ratio(setup(case, CPU)), of_kafka(setup(case, JIT))]
+            label: [*with_ratio(setup(case, RATE)), *with_ratio(setup(case, CPU)), kafka_cell(setup(case, JIT))]
             for label, setup, case in rows
         },
     )
@@ -88,10 +133,28 @@ def failover(case: str) -> list[Series]:
     return [Series(FAILOVER, case, "longest wait ms"), Series(KAFKA_FAILOVER, case, "longest wait ms", "kafka")]
 
 
+def steady(title: str, rows: list[tuple[str, Setup, str]]) -> Table:
+    """A row is a label, a setup and a case."""
+    return Table(
+        [title, "p50", "Kafka", "p99", "Kafka", "p99.9", "Kafka", "CPU per record, µs", "Kafka", "JIT, %"],
+        {
+            label: [
+                *(cell for metric in (P50, P99, "p99.9 ms", CPU) for cell in with_kafka(setup(case, metric))),
+                kafka_cell(setup(case, JIT)),
+            ]
+            for label, setup, case in rows
+        },
+    )
+
+
+def pauses(fault: Callable[[str, str], list[Series]], clients: str) -> list[Pause]:
+    return [Pause(it, replace(it, metric="clients still paused")) for it in fault(clients, "longest pause s")]
+
+
 APPLICATION_RATES = Table(
     ["load", "CPU per record, µs", "to Kafka", "p99 to the consumer, ms", "Kafka", "JIT, %"],
     {
-        label: [*with_ratio(setup(case, CPU)), *with_kafka(setup(case, CONSUMER_P99)), of_kafka(setup(case, JIT))]
+        label: [*with_ratio(setup(case, CPU)), *with_kafka(setup(case, CONSUMER_P99)), kafka_cell(setup(case, JIT))]
         for label, setup, case in [
             ("2,000 records/s", applications, "2000/s, 100 partitions, 1 group, no sessions"),
             ("… with four groups", applications, "2000/s, 100 partitions, 4 groups, no sessions"),
@@ -126,7 +189,7 @@ THROUGHPUT = throughput(
 LATENCY = Table(
     ["load", "p50, ms", "Kafka", "p99, ms", "Kafka", "JIT, %"],
     {
-        label: [*with_kafka(setup(case, P50)), *with_kafka(setup(case, P99)), of_kafka(setup(case, JIT))]
+        label: [*with_kafka(setup(case, P50)), *with_kafka(setup(case, P99)), kafka_cell(setup(case, JIT))]
         for label, setup, case in [
             ("one record at a time", one_node, PING),
             ("5,000 records/s", one_node, "open loop 5000/s acks=all, 256 B"),
@@ -145,6 +208,38 @@ VOLUMES = beside_kafka(
         "flood on two volumes of 60 MB/s, MB/s": two_volumes(BULK, "MB/s to the device"),
         "128 tasks, records/s": volume(TASKS, RATE),
     },
+)
+
+STEADY_NODES = steady(
+    "three nodes",
+    [
+        ("5 MB/s on 12 partitions", steady_nodes, LIGHT_LOAD),
+        ("10 MB/s on 100 partitions", steady_nodes, MEDIUM_LOAD),
+        ("10 MB/s on 1,000 partitions", alone(steady_nodes), "10 MB/s, 1000 partitions"),
+    ],
+)
+
+STEADY_NODE = steady(
+    "one node",
+    [
+        ("10 MB/s on 100 partitions", steady_node, MEDIUM_LOAD),
+        ("… during a compaction", alone(steady_node), f"{MEDIUM_LOAD}, beside a compaction"),
+        ("10 MB/s on 1,000 partitions", alone(steady_node), "10 MB/s, 1000 partitions"),
+    ],
+)
+
+LIBRARIES = ["Java", "librdkafka", "franz-go"]
+FAULTS = Table(
+    ["the leader", *(name for library in LIBRARIES for name in (f"{library} with Chronik", "with Kafka"))],
+    {
+        "is killed: longest pause, s": [cell for it in LIBRARIES for cell in pauses(killed, it)],
+        "is cut off from the nodes: longest pause, s": [cell for it in LIBRARIES for cell in pauses(cut_off, it)],
+        "has a disk that is 200 ms slower: longest pause, s": [
+            cell for it in LIBRARIES for cell in pauses(slow_disk, it)
+        ],
+        "… p99 from 5 s on, ms": [cell for it in LIBRARIES for cell in slow_disk(it, P99)],
+    },
+    names_machine=True,
 )
 
 FAILOVERS = Table(
@@ -278,13 +373,20 @@ CEILINGS = Table(
 )
 
 HEADLINES = Table(
-    ["", "Chronik", "Kafka"],
+    ["three replicas, acks=all", "Chronik", "Kafka"],
     {
-        "records/s of 256 bytes, one node": with_kafka(one_node(FLOOD, RATE)),
-        "… CPU per record, µs": with_kafka(one_node(FLOOD, CPU)),
-        "records/s of 1 KiB, one node": with_kafka(one_node(BULK, RATE)),
-        "median latency on a cloud volume, ms": with_kafka(volume(PING, P50)),
-        "wait after a leader is killed, ms": failover("leader killed"),
+        "5 MB/s on 12 partitions: median latency, ms": with_kafka(steady_nodes(LIGHT_LOAD, P50)),
+        "… p99, ms": with_kafka(steady_nodes(LIGHT_LOAD, P99)),
+        "… CPU per record, µs": with_kafka(steady_nodes(LIGHT_LOAD, CPU)),
+        "… share of the JIT compiler in that, %": ["", kafka_cell(steady_nodes(LIGHT_LOAD, JIT))],
+        "10 MB/s on 100 partitions: p99, ms": with_kafka(steady_nodes(MEDIUM_LOAD, P99)),
+        "leader killed: wait of a producer that retries at once, ms": failover("leader killed"),
+        "… longest pause of clients with default settings, s": pauses(killed, "all"),
+        "leader cut off from the other nodes: longest pause, s": pauses(cut_off, "all"),
+        "leader's disk 200 ms slower: p99 from 5 s on, ms": slow_disk("all", P99),
+        "**one node**": ["", ""],
+        "one record at a time on a cloud volume: median latency, ms": with_kafka(volume(PING, P50)),
+        "flood of 1 KiB with acks=1, records/s": with_kafka(one_node(BULK, RATE)),
         "start, ms": [Series(START, "empty", "first ack ms"), ""],
         "idle memory, MiB": [Series(START, "empty", "idle MiB"), ""],
     },
@@ -299,6 +401,8 @@ PAGES = {
         "throughput": THROUGHPUT,
         "latency": LATENCY,
         "volumes": VOLUMES,
+        "steady-three-nodes": STEADY_NODES,
+        "steady-one-node": STEADY_NODE,
         "failover": FAILOVERS,
         "start": STARTS,
         "partitions": MANY_PARTITIONS,
@@ -306,6 +410,7 @@ PAGES = {
         "mirror": MIRRORS,
         "tiered": TIERED_READS,
     },
+    "docs/operate/networks.md": {"faults": FAULTS},
     "docs/internals/profile.md": {
         "profile": CPU_PROFILE,
         "replication": REPLICATION,

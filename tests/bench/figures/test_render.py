@@ -4,7 +4,19 @@ import unittest
 
 from . import REPOSITORY, FiguresError
 from .measurement import Measurement, Result, Series
-from .render import Lowest, Ratio, Report, Table, check_markers, number, of_kafka, render_cell, render_page, with_spread
+from .render import (
+    Lowest,
+    Pause,
+    Ratio,
+    Report,
+    Table,
+    check_markers,
+    number,
+    of_kafka,
+    render_cell,
+    render_page,
+    with_spread,
+)
 from .tables import PAGES
 
 FLOOD = Measurement("flood", "bench/flood --fast")
@@ -41,6 +53,11 @@ class RenderTest(unittest.TestCase):
     def test_the_lowest_series_is_named(self) -> None:
         cell = Lowest({"ours": RATE, "theirs": of_kafka(RATE)})
         self.assertEqual(render_cell(cell, report(chronik=[1, 9, 9], kafka=[5, 5, 5])), "5.00 ±0% (theirs)")
+
+    def test_a_pause_that_has_not_ended_in_a_round_is_a_lower_bound(self) -> None:
+        cell = Pause(RATE, of_kafka(RATE))
+        self.assertEqual(render_cell(cell, report(chronik=[50, 50, 60], kafka=[0, 0, 0])), "50.0 ±10%")
+        self.assertEqual(render_cell(cell, report(chronik=[50, 50, 60], kafka=[0, 0, 2])), "at least 50.0 ±10%")
 
     def test_only_the_text_between_the_markers_is_replaced(self) -> None:
         text = "Before.\n<!-- figures: rates -->\nold\n<!-- /figures -->\nAfter.\n"

@@ -12,9 +12,9 @@ from unittest import mock
 
 from . import FiguresError
 from .__main__ import Run
-from .measurement import Measurement, Series
-from .render import Table
-from .subject import git
+from .measurement import Job, Measurement, Series
+from .render import Table, of_kafka
+from .subject import WRITEBACK_DEFAULTS, git
 
 PAGE = "Prose.\n<!-- figures: rates -->\nold\n<!-- /figures -->\n"
 # Notes its call, and then runs the file $HOME/NAME, with which a test makes it fail.
@@ -46,6 +46,9 @@ class RunTest(unittest.TestCase):
         self.base = {"PATH": f"{self.home}:{os.environ['PATH']}", "HOME": str(self.home)}
         stack.enter_context(mock.patch.dict(os.environ, self.base, clear=True))
         self.stolen = stack.enter_context(mock.patch("figures.measurement.stolen_seconds", return_value=0))
+        stack.enter_context(mock.patch("figures.subject.VM_SETTINGS", self.home))
+        for name, value in WRITEBACK_DEFAULTS.items():
+            (self.home / name).write_text(f"{value}\n")
         self.root = self.home / "repository"
         self.root.mkdir()
         self.pages = {"one.md": table(FIRST), "both.md": table(FIRST, SECOND)}
@@ -135,6 +138,22 @@ class RunTest(unittest.TestCase):
         self.assertEqual(self.figures(TRIAL=str(self.home / "trial")), ["first", "second"])
         self.stolen.side_effect = None
         self.assertEqual(self.figures(), ["second"])
+
+    def test_delayed_writeback_is_refused_before_and_after_a_measurement_except_in_a_trial(self) -> None:
+        (self.home / "second").write_text('echo 60000 >"$HOME/dirty_expire_centisecs"')
+        with self.assertRaisesRegex(FiguresError, "failed: second"):
+            self.figures()
+        with self.assertRaisesRegex(FiguresError, "is 60000, .* sysctl vm.dirty_expire_centisecs=3000"):
+            self.figures()
+        self.assertEqual((self.home / "calls").read_text(), "")
+        self.assertEqual(self.figures(TRIAL=str(self.home / "trial")), ["first", "second"])
+
+    def test_kafka_runs_only_the_cases_that_show_it(self) -> None:
+        matrix = Measurement("matrix", "./benchmark 'two words'", is_matrix=True)
+        both, alone = Series(matrix, "both", "rate"), Series(matrix, "alone", "rate")
+        for needed, only, kafka in [([both, of_kafka(both), alone], "alone|both", "both"), ([alone], "alone", "")]:
+            command = Job(self.root, self.home, "machine", needed, is_trial=False).command
+            self.assertEqual(command, ["./benchmark", "two words", "-only", f"^({only})$", "-kafka", f"^({kafka})$"])
 
     def test_results_of_two_binaries_never_share_a_page(self) -> None:
         with self.assertRaisesRegex(FiguresError, "not written: both.md"):
