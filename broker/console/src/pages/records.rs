@@ -271,7 +271,7 @@ impl Step {
             @for it in skipped.iter().take(LISTED_NOTICES) {
                 (notice(Level::Warning, html! {
                     "Offsets " (exact(it.first_offset)) " to " (exact(it.last_offset)) " of partition " (it.partition)
-                    " were skipped: " (text::text(it.why.text()))
+                    " were skipped: " (text::text(&it.why.to_string()))
                 }))
             }
             @if skipped.len() > LISTED_NOTICES {

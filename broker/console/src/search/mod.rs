@@ -108,18 +108,18 @@ pub(crate) enum SkipReason {
     Unreadable(String),
 }
 
-impl SkipReason {
-    pub(crate) fn text(&self) -> &str {
-        match self {
+impl Display for SkipReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
             Self::TooFast => "more records arrived than one update of the live view has",
             Self::Unreadable(why) => why,
-        }
+        })
     }
 }
 
 impl Serialize for SkipReason {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(self.text())
+        serializer.collect_str(self)
     }
 }
 

@@ -204,8 +204,8 @@ fn a_batch_that_is_too_large_is_skipped_with_a_notice() {
     );
     assert_eq!(step.skipped[0].first_offset, 1);
     let why = &step.skipped[0].why;
-    assert!(why.text().contains("larger than the limit"));
-    assert_eq!(serde_json::json!(why), why.text());
+    assert!(why.to_string().contains("larger than the limit"));
+    assert_eq!(serde_json::json!(why), why.to_string());
 }
 
 #[test]
