@@ -51,12 +51,17 @@ impl Unit {
 
 /// Three digits, and one of the units, each of which is 1000 times the one before it.
 fn in_thousands(mut value: f64, units: &[&str]) -> (String, String) {
-    let mut index = 0;
-    while value >= 999.5 && index + 1 < units.len() {
-        value /= 1000.0;
-        index += 1;
+    let mut unit = "";
+    for (index, next) in units.iter().enumerate() {
+        if index > 0 {
+            if value < 999.5 {
+                break;
+            }
+            value /= 1000.0;
+        }
+        unit = next;
     }
-    (three_digits(value), units[index].to_owned())
+    (three_digits(value), unit.to_owned())
 }
 
 fn three_digits(value: f64) -> String {
