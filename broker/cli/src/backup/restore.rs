@@ -183,8 +183,12 @@ pub(super) async fn run(
             .map_err(of_file)?;
     }
     let is_damaged = response.is_backup_damaged;
+    let longer = longer_backup_note(&response);
     let restored = Restored::from(response);
     global.stdout().print(&restored, Restored::to_text)?;
+    if let Some(longer) = longer {
+        note(&longer);
+    }
     if is_damaged {
         note(&format!(
             "backup {0} is damaged, perhaps in another topic; see: chronik backup verify {0} --records",
@@ -198,6 +202,15 @@ pub(super) async fn run(
         return Ok(());
     }
     wait_until_loaded(&connection, &restored.topic, args.timeout).await
+}
+
+/// Points to the last backup before the topic's records were deleted.
+fn longer_backup_note(response: &RestoreTopicResponse) -> Option<String> {
+    let (longer, offsets) = (response.longer_backup.as_ref()?, response.offsets);
+    Some(format!(
+        "the topic has {offsets} offsets in this backup, but {0} in the earlier backup {1}; to get those, delete topic {2} or choose another name with --as, and restore again with --backup {1} --config retention.ms=-1 --config retention.bytes=-1",
+        longer.offsets, longer.name, response.topic
+    ))
 }
 
 fn offsets_csv(response: &RestoreTopicResponse) -> String {

@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use super::testing::{OPTIONS, TestController};
 use super::{MAX_PINS_OF_TOPIC, NewBackup, read};
-use crate::restore::{BackedUpTopic, FindTopicError};
+use crate::restore::BackedUpTopic;
 
 /// Appends ten records to each partition, moves its log start, and waits for the scheduled backup.
 async fn next(controller: &TestController, starts: &[(TopicPartition, i64)]) -> Arc<NewBackup> {
@@ -42,19 +42,9 @@ async fn rule_14_the_last_backup_with_deleted_records_is_kept_for_the_retention_
             assert_eq!(new.backup.header.keeps(last), number <= 36, "{number}");
             if number == 1 {
                 let image = controller.leaders.plane.image();
-                let (store, newest) = (&controller.store, new.backup.header.id);
-                let refusal = FindTopicError::Shortened {
-                    newest,
-                    offsets: (310 - log_start) as u64,
-                    longer: last,
-                    longer_offsets: 300,
-                };
-                let found = BackedUpTopic::find(store, &image, "t", None).await;
-                assert_eq!(found.unwrap_err(), refusal);
-                for named in [last, newest] {
-                    let found = BackedUpTopic::find(store, &image, "t", Some(named)).await;
-                    assert_eq!(found.unwrap().backup.header.id, named);
-                }
+                let found = BackedUpTopic::find(&controller.store, &image, "t", None).await;
+                let longer = found.unwrap().longer.expect("it points to a backup");
+                assert_eq!((longer.id, longer.offsets()), (last, 300));
             }
         }
     }
@@ -79,7 +69,7 @@ async fn rule_14_a_short_retention_pins_a_few_backups_and_hides_no_accident_of_a
     let last = next(&controller, &starts(100, 0)).await;
     let image = controller.leaders.plane.image();
     let found = BackedUpTopic::find(&controller.store, &image, "short", None).await;
-    assert_eq!(found.unwrap().backup.header.id, last.backup.header.id);
+    assert_eq!(found.unwrap().longer, None);
     // A new controller reads what this one knew.
     let stored = read(&controller.store, last.backup.header.id)
         .await

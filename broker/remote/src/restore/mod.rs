@@ -35,7 +35,7 @@ use chronik_core::metadata::{
 };
 pub use reclaim::{ReclaimError, ReclaimRequest, reclaim};
 use tokio::time::Instant;
-pub use topic::{BackedUpTopic, FindTopicError, LastBackup};
+pub use topic::{BackedUpTopic, FindTopicError, LastBackup, LongerBackup};
 use watch::Watcher;
 
 use crate::backup::{self, Backup, BackupError};

@@ -41,15 +41,6 @@ pub enum FindTopicError {
         damage: BackupError,
         readable: BackupId,
     },
-    #[error(
-        "the topic has {offsets} offsets in backup {newest}, but {longer_offsets} in the earlier backup {longer}; to get the earlier records, add --backup {longer} --config retention.ms=-1 --config retention.bytes=-1; to do without them, add --backup {newest}"
-    )]
-    Shortened {
-        newest: BackupId,
-        offsets: u64,
-        longer: BackupId,
-        longer_offsets: u64,
-    },
 }
 
 /// The last backup that has one of the deleted topics of a name.
@@ -72,20 +63,20 @@ impl fmt::Display for LastBackup {
 pub struct BackedUpTopic {
     pub backup: Backup,
     pub topic: Arc<Topic>,
-    /// Set during a search.
-    longer: Option<LongerBackup>,
+    /// Only if no backup was named.
+    pub longer: Option<LongerBackup>,
 }
 
 /// An earlier backup in which a topic has more than twice as many offsets: the last before it was shortened.
-#[derive(Debug)]
-struct LongerBackup {
-    id: BackupId,
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LongerBackup {
+    pub id: BackupId,
     /// For each partition.
     lengths: Vec<u64>,
 }
 
 impl LongerBackup {
-    fn offsets(&self) -> u64 {
+    pub fn offsets(&self) -> u64 {
         self.lengths.iter().sum()
     }
 }
@@ -93,7 +84,6 @@ impl LongerBackup {
 impl BackedUpTopic {
     /// Reads the `wanted` backup, or else the newest that has the deleted topic of this name: a client may
     /// have created it again at once. If there is none, it is the newest that has the existing topic.
-    /// Where another backup may be the better one, the caller has to name one.
     pub async fn find(
         store: &Store,
         present: &Image,
@@ -172,15 +162,7 @@ impl BackedUpTopic {
         }
         match chosen {
             _ if deleted.len() > 1 => Err(FindTopicError::Ambiguous(deleted)),
-            Some((found, None)) => match &found.longer {
-                None => Ok(found),
-                Some(longer) => Err(FindTopicError::Shortened {
-                    newest: found.backup.header.id,
-                    offsets: found.offsets(),
-                    longer: longer.id,
-                    longer_offsets: longer.offsets(),
-                }),
-            },
+            Some((found, None)) => Ok(found),
             Some((found, Some(damage))) => Err(FindTopicError::NewerIsDamaged {
                 damage,
                 readable: found.backup.header.id,
@@ -224,7 +206,7 @@ impl BackedUpTopic {
     }
 
     /// The number of offsets of all partitions.
-    fn offsets(&self) -> u64 {
+    pub fn offsets(&self) -> u64 {
         self.lengths().iter().sum()
     }
 

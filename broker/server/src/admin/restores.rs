@@ -117,6 +117,11 @@ impl AdminService {
             configs: topic.configs.clone(),
             group_offsets: Vec::new(),
             is_backup_damaged: check.is_some_and(|it| it.damaged.contains(&id)),
+            offsets: found.offsets(),
+            longer_backup: found.longer.as_ref().map(|it| proto::LongerBackup {
+                name: it.id.to_string(),
+                offsets: it.offsets(),
+            }),
         };
         if request.group_offsets {
             let offsets = group_offsets(&remote.recovery, &found).await;

@@ -47,15 +47,18 @@ fn the_last_backup_before_a_topic_was_emptied_stays_and_a_restore_points_to_it()
         last = wait_for_backup(&store, |name, _| name != last).0;
     }
 
-    let refused = as_operator(&node, "backup restore t --as again", "");
+    let restored = as_operator(&node, "backup restore t --as empty", "");
     let (name, _) = (backups(&store).into_iter().rfind(|it| it.1 > 0)).expect("one has them");
-    let flags = format!("--backup {name} --config retention.ms=-1 --config retention.bytes=-1");
-    assert_eq!(refused.code, 1, "{refused:?}");
-    let longer = format!("but 3 in the earlier backup {name}");
-    for hint in ["has 0 offsets in backup", &longer, &flags] {
-        assert!(refused.stderr.contains(hint), "{refused:?}");
-    }
-    let command = format!("backup restore t --as again {flags}");
+    let hint = format!("has 0 offsets in this backup, but 3 in the earlier backup {name}");
+    assert!(
+        restored.code == 0 && restored.stderr.contains(&hint),
+        "{restored:?}"
+    );
+    assert!(
+        restored.stderr.contains("delete topic empty"),
+        "{restored:?}"
+    );
+    let command = format!("backup restore t --as again --backup {name}");
     as_operator(&node, &command, "").expect_success();
     assert_eq!(node.consume_all("again"), "a\nb\nc\n");
 }
