@@ -46,13 +46,14 @@ impl CommitRound {
             .finish(place.header, accepted.flat_map(FileAppends::data));
         assert_eq!(bytes.len() as u64, place.bytes, "a round fills its place");
         let start = Instant::now();
-        let written = place
-            .handle
-            .write_all_at(&[IoSlice::new(bytes)], place.position);
-        let sync = || context.counters.time_fsync(|| place.handle.sync_data());
-        written
-            .and_then(|()| context.journal_sync.cover_writes(sync))
-            .context("write and sync journal", &place.path)?;
+        // The write is direct, so on a disk without a write cache it takes the time, and the sync takes none.
+        let write_and_sync = || {
+            let file = &place.handle;
+            file.write_all_at(&[IoSlice::new(bytes)], place.position)?;
+            context.journal_sync.cover_writes(|| file.sync_data())
+        };
+        let committed = context.counters.time_fsync(write_and_sync);
+        committed.context("write and sync journal", &place.path)?;
         self.took = start.elapsed();
         add(&context.counters.journalled_bytes, place.bytes);
         if place.position == 0 {

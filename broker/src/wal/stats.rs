@@ -35,7 +35,7 @@ pub struct WalStats {
     pub urgent_sync_passes: u64,
     /// Steps of background I/O that were paced.
     pub paced_steps: u64,
-    /// Number of fsyncs of the journal and direct syncs per bucket of [`FSYNC_BUCKETS_US`], not cumulative.
+    /// Number of rounds of the journal and of direct syncs per bucket of [`FSYNC_BUCKETS_US`], not cumulative.
     pub fsyncs: [u64; FSYNC_BUCKETS_US.len() + 1],
     /// Their total duration in µs.
     pub fsync_us: u64,

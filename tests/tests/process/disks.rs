@@ -12,6 +12,7 @@ use chronik_tests::{
     Cluster, NO_REBALANCE_DELAY, Node, NodeBuilder, SeededRng, env_number, wait_until,
 };
 
+use crate::limits::metric;
 use crate::partial_outages::{SHORT_RECOVERY, wait_until_degraded};
 
 const ALL_NODES: [usize; 3] = [0, 1, 2];
@@ -235,6 +236,28 @@ async fn start_single_node(volume: &Volume, min_record_bytes: usize) -> (Node, W
     let load = WriteLoad::start_with(&node, options).await;
     load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
     (node, load)
+}
+
+/// The volume has no write cache, so the journal waits in its direct writes, and its fsyncs take no time.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_histogram_of_fsyncs_shows_a_slow_disk() {
+    let Some(volume) = Volume::new("ext4") else {
+        return;
+    };
+    let (node, load) = start_single_node(&volume, 0).await;
+    let count_slow = || {
+        // In this order, a fast fsync between the two pages can't count as slow.
+        let all = metric(&node, "chronik_wal_fsync_seconds_count");
+        all.saturating_sub(metric(
+            &node,
+            "chronik_wal_fsync_seconds_bucket{le=\"0.05\"}",
+        ))
+    };
+    let before = count_slow();
+    let slow = volume.slow_down(Duration::from_millis(60));
+    wait_until("ten slow fsyncs", || count_slow() >= before + 10);
+    drop(slow);
+    load.stop_and_verify(&node).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

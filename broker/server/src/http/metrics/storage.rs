@@ -233,7 +233,7 @@ impl Collector for WalCollector {
         )?;
         let fsyncs = (
             "chronik_wal_fsync_seconds",
-            "Duration of an fsync of the journal, or of a segment that bypasses it, in seconds",
+            "Duration of a write and fsync of the journal, or of an fsync of a segment that bypasses it, in seconds",
         );
         encode_duration_histogram(
             encoder,
