@@ -61,14 +61,7 @@ async fn each_node_has_links_to_every_other_node_as_leader_and_as_follower() {
     load.wait_for_acks(ACKS_BETWEEN_FAULTS).await;
     block_in_place(|| {
         for (id, node) in cluster.nodes().enumerate() {
-            // A timer samples the packets of the links, and their counters appear with its first sample.
-            let metrics = wait_for("the first sample of the packets", || {
-                let metrics = node.metrics();
-                let has_sample = ["delivered_packets_total{", "lost_packets_total{"]
-                    .iter()
-                    .all(|name| metrics.contains(name));
-                has_sample.then_some(metrics)
-            });
+            let metrics = node.metrics();
             assert_documented(&metrics, &["chronik_replication_"]);
             for peer in (0..3).filter(|peer| *peer != id) {
                 for role in ["leader", "follower"] {

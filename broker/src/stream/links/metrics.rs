@@ -166,6 +166,12 @@ impl LinkMetrics {
     /// Counts the packets of a link until it is closed.
     pub(super) fn count_packets(&self, peer: NodeId, counter: Option<Arc<dyn PacketCounter>>) {
         if let Some(counter) = counter {
+            // The series exist from the start of the link, and not only from the first measurement.
+            for family in [&self.delivered_packets, &self.lost_packets] {
+                family
+                    .get_or_create(&PeerLabels { peer: peer.get() })
+                    .inc_by(0);
+            }
             self.packet_loss.add(peer, counter);
         }
     }
