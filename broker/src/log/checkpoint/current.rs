@@ -115,7 +115,7 @@ impl CurrentCheckpoint {
         self.saved_changes >= changes
     }
 
-    pub(super) fn logs(&self) -> &Checkpoint {
+    pub fn logs(&self) -> &Checkpoint {
         &self.logs
     }
 

@@ -190,15 +190,15 @@ impl LogManager {
         let (disk, path) = (&*self.context.disk, self.root.with_file_name(SEAL_FILE));
         if self.context.format.has(FormatFeature::PurgedEnds) {
             let current = self.context.checkpoints.current();
-            let logs = (current.ids()).filter_map(|id| Some((id, current.get(&id)?.clone())));
-            let logs: Checkpoint = logs.collect();
-            drop(current);
-            let segments = logs.values().flat_map(|log| &log.segments);
+            let segments = current.logs().values().flat_map(|log| &log.segments);
             let segments = segments.map(|it| (it.base, u64::from(it.size)));
             let has_segments = self.context.format.has(FormatFeature::SealedSegments);
+            let segments = has_segments.then(|| checksum_of_segments(segments));
+            let checkpoint = checksum(&checkpoint::encode(current.logs()));
+            drop(current);
             let seal = Seal {
-                checkpoint: checksum(&checkpoint::encode(&logs)),
-                segments: has_segments.then(|| checksum_of_segments(segments)),
+                checkpoint,
+                segments,
                 has_unverified_ends: *self.stored_end_state.lock() != EndState::Verified,
             };
             let written = files::replace_file(disk, &path, &seal.encode());
