@@ -2,7 +2,8 @@
 """Shows whether memory levels off over many changes of the metadata, which a soak of an hour is too short for.
 
 It changes a setting of 100 topics again and again, on three nodes that are sized for 384 MiB each, and prints the
-lowest and highest anonymous memory of any node between two snapshots of the first node's Raft log.
+lowest and highest anonymous memory of any node between two snapshots of the first node's Raft log, and that node's heap
+in use.
 
 Variables: SNAPSHOTS (6), after which it stops; PORT (19092) is the first of 100 ports.
 """
@@ -36,18 +37,19 @@ def main() -> None:
             chronik("topic", "create", topic, "-p", "1", "--bootstrap", nodes.bootstrap)
         connection = Connection()
         for number in range(1, SNAPSHOTS + 1):
-            before, memory = read_metric("chronik_raft_snapshots_total"), []
+            before, memory, heap = read_metric("chronik_raft_snapshots_total"), [], []
             for _ in range(MAX_SAMPLES):
                 for _ in range(REQUESTS_PER_SAMPLE):
                     set_retention(connection, retention := retention + 1)
                 memory += [resident_mebibytes(pid, "RssAnon") for pid in nodes.pids]
+                heap.append(read_metric("chronik_heap_used_bytes") / (1 << 20))
                 if read_metric("chronik_raft_snapshots_total") > before:
                     break
             else:
                 sys.exit("error: the node takes no snapshot")
             entries = read_metric("chronik_raft_applied_index")
-            rows.append([str(number), f"{entries:,.0f}", str(min(memory)), str(max(memory))])
-    print_table(["snapshot", "entries so far", "lowest, MiB", "highest, MiB"], rows)
+            rows.append([str(number), f"{entries:,.0f}", *(f"{min(it):.0f} to {max(it):.0f}" for it in (memory, heap))])
+    print_table(["snapshot", "entries so far", "anonymous memory, MiB", "heap in use, MiB"], rows)
 
 
 if __name__ == "__main__":

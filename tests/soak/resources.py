@@ -46,6 +46,7 @@ class Resources:
         self.threads = Counter(thread_names(process))
         figures = {
             MEMORY: int(status["RssAnon"].split()[0]) / 1024,
+            "its heap in use, MiB": self.survivor.metric("chronik_heap_used_bytes") / (1 << 20),
             "its open files": len(os.listdir(process / "fd")),
             "its threads": int(status["Threads"]),
             "disks of the cluster, MiB": self.disk_mebibytes(self.cluster),

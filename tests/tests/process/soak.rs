@@ -95,6 +95,25 @@ fn a_node_uses_no_transparent_huge_pages() {
     assert_eq!(node.process_status("THP_enabled:"), "0");
 }
 
+#[test]
+fn the_metrics_tell_memory_in_use_from_freed_memory() {
+    const PARTITIONS: u64 = 1000;
+    /// Much less than the state of a partition.
+    const MIN_BYTES_PER_PARTITION: u64 = 1000;
+    if !cfg!(all(target_os = "linux", target_env = "gnu")) {
+        return chronik_tests::skip("needs glibc's allocator");
+    }
+    let node = Node::start_default();
+    let used = || crate::limits::metric(&node, "chronik_heap_used_bytes");
+    let more = used() + PARTITIONS * MIN_BYTES_PER_PARTITION;
+    node.create_topic("many", PARTITIONS as i32, 1);
+    chronik_tests::wait_until("the partitions count as used", || used() > more);
+    let less = used() - PARTITIONS * MIN_BYTES_PER_PARTITION;
+    node.run(&["topic", "delete", "many"]).expect_success();
+    chronik_tests::wait_until("their memory counts as free", || used() < less);
+    assert!(crate::limits::metric(&node, "chronik_heap_free_bytes") > 0);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn memory_is_bounded_and_does_not_grow() {
     let clients = env_number("CHRONIK_SOAK_CLIENTS", 20);

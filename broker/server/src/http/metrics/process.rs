@@ -1,5 +1,5 @@
-//! Metrics of the process, read from `/proc`. The names are the standard ones of the Prometheus
-//! client libraries.
+//! Metrics of the process, read from `/proc` and from the allocator. The names that begin with
+//! `process_` are the standard ones of the Prometheus client libraries.
 
 use std::fmt;
 
@@ -91,8 +91,29 @@ impl Collector for ProcessCollector {
                 limit as f64,
             )?;
         }
+        #[cfg(all(target_os = "linux", target_env = "gnu"))]
+        encode_heap(encoder)?;
         Ok(())
     }
+}
+
+/// What glibc's allocator holds. It walks the free chunks of one arena after the other, under that arena's lock.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+fn encode_heap(encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
+    #[expect(unsafe_code, reason = "no safe crate wraps `mallinfo2`")]
+    // SAFETY: the call takes no arguments, and returns only numbers.
+    let heap = unsafe { libc::mallinfo2() };
+    let used = (
+        "chronik_heap_used_bytes",
+        "Memory that the process has allocated and not freed, in bytes",
+    );
+    // Large buffers have mappings of their own, outside of the arenas.
+    encode_gauge(encoder, used, (heap.uordblks + heap.hblkhd) as f64)?;
+    let free = (
+        "chronik_heap_free_bytes",
+        "Freed memory that the allocator keeps for later allocations, in bytes",
+    );
+    encode_gauge(encoder, free, heap.fordblks as f64)
 }
 
 /// Parses `/proc/self/stat`, see proc_pid_stat(5). Field 2 is the name of the command, which may
