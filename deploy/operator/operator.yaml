@@ -9,9 +9,9 @@ metadata:
   labels:
     app.kubernetes.io/name: chronik-operator
     app.kubernetes.io/instance: "chronik"
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: chronik-operator-0.3.0
+    helm.sh/chart: chronik-operator-0.4.0
 ---
 # Source: chronik-operator/templates/rbac.yaml
 # Cluster-scoped resources: the zones and the state of Kubernetes nodes, which of them has a local volume, whether a storage
@@ -23,9 +23,9 @@ metadata:
   labels:
     app.kubernetes.io/name: chronik-operator
     app.kubernetes.io/instance: "chronik"
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: chronik-operator-0.3.0
+    helm.sh/chart: chronik-operator-0.4.0
 rules:
   - apiGroups: [""]
     resources: [nodes]
@@ -45,9 +45,9 @@ metadata:
   labels:
     app.kubernetes.io/name: chronik-operator
     app.kubernetes.io/instance: "chronik"
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: chronik-operator-0.3.0
+    helm.sh/chart: chronik-operator-0.4.0
 rules:
   - apiGroups: [chronik.io]
     resources: [chronikclusters, chronikusers]
@@ -108,9 +108,9 @@ metadata:
   labels:
     app.kubernetes.io/name: chronik-operator
     app.kubernetes.io/instance: "chronik"
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: chronik-operator-0.3.0
+    helm.sh/chart: chronik-operator-0.4.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -130,9 +130,9 @@ metadata:
   labels:
     app.kubernetes.io/name: chronik-operator
     app.kubernetes.io/instance: "chronik"
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: chronik-operator-0.3.0
+    helm.sh/chart: chronik-operator-0.4.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -151,9 +151,9 @@ metadata:
   labels:
     app.kubernetes.io/name: chronik-operator
     app.kubernetes.io/instance: "chronik"
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: chronik-operator-0.3.0
+    helm.sh/chart: chronik-operator-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -171,9 +171,9 @@ metadata:
   labels:
     app.kubernetes.io/name: chronik-operator
     app.kubernetes.io/instance: "chronik"
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: chronik-operator-0.3.0
+    helm.sh/chart: chronik-operator-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -193,9 +193,9 @@ metadata:
   labels:
     app.kubernetes.io/name: chronik-operator
     app.kubernetes.io/instance: "chronik"
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: chronik-operator-0.3.0
+    helm.sh/chart: chronik-operator-0.4.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -214,9 +214,9 @@ metadata:
   labels:
     app.kubernetes.io/name: chronik-operator
     app.kubernetes.io/instance: "chronik"
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: chronik-operator-0.3.0
+    helm.sh/chart: chronik-operator-0.4.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -235,9 +235,9 @@ metadata:
   labels:
     app.kubernetes.io/name: chronik-operator
     app.kubernetes.io/instance: "chronik"
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: chronik-operator-0.3.0
+    helm.sh/chart: chronik-operator-0.4.0
 spec:
   replicas: 2
   selector:
@@ -249,9 +249,9 @@ spec:
       labels:
         app.kubernetes.io/name: chronik-operator
         app.kubernetes.io/instance: "chronik"
-        app.kubernetes.io/version: "0.3.0"
+        app.kubernetes.io/version: "0.4.0"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: chronik-operator-0.3.0
+        helm.sh/chart: chronik-operator-0.4.0
     spec:
       serviceAccountName: chronik-operator
       enableServiceLinks: false
@@ -263,7 +263,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: chronik-operator:0.3.0
+          image: chronik-operator:0.4.0
           imagePullPolicy: IfNotPresent
           args: [run]
           env:
@@ -278,7 +278,7 @@ spec:
             - name: CHRONIK_OPERATOR_LEASE
               value: chronik-operator
             - name: CHRONIK_OPERATOR_IMAGE
-              value: chronik:0.3.0
+              value: chronik:0.4.0
             - name: CHRONIK_OPERATOR_LOG
               value: "info"
           ports:

@@ -45,6 +45,7 @@ SEPARATE = ("broker/fuzz", *DEPLOYMENT, *(f"tests/{suite}" for suite in SUITES))
 RUST_TEST_CODE = (
     "broker/sim/*.rs",
     "tests/src/*.rs",
+    "tests/support/*.rs",
     *(f"{top}/{pattern}" for top in ("broker", "operator") for pattern in ("tests/*.rs", "*/tests/*.rs", "*tests.rs")),
 )
 

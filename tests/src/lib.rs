@@ -48,12 +48,12 @@ pub mod registry;
 pub mod release;
 pub mod secured;
 pub mod seeded_rng;
-mod skip;
 pub mod small_disk;
 pub mod volume;
 pub mod wait;
 pub mod write_load;
 
+pub use chronik_test_support::skip;
 pub use cluster::Cluster;
 pub use command::{
     CommandOutput, run_chronik, run_chronik_with_env, run_chronik_with_input, send_signal,
@@ -61,7 +61,6 @@ pub use command::{
 pub use node::{Node, NodeBuilder};
 pub use release::Release;
 pub use seeded_rng::SeededRng;
-pub use skip::skip;
 pub use wait::{WAIT_TIMEOUT, wait_for, wait_until};
 
 /// Broker setting with which a consumer group assigns partitions as soon as its first member joins.

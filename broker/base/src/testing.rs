@@ -1,9 +1,6 @@
 //! What the tests of all crates share: how long they run, how they report a skip, and the manual.
 
-#[path = "../../../tests/src/skip.rs"]
-mod skip;
-
-pub use self::skip::skip;
+pub use chronik_test_support::skip;
 
 /// Returns `short`, or `long` if `CHRONIK_LONG` is set (`make test-long`). For numbers of seeds, cases
 /// and rounds.

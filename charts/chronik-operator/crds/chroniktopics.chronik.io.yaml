@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    chronik.io/version: 0.3.0
+    chronik.io/version: 0.4.0
   name: chroniktopics.chronik.io
 spec:
   group: chronik.io

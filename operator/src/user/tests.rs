@@ -1,9 +1,5 @@
 //! The requests, the credentials and the Secret of a user.
 
-#[expect(unreachable_pub, reason = "the crate `chronik-tests` exports it")]
-#[path = "../../../tests/src/skip.rs"]
-mod skip;
-
 use std::process::Command;
 
 use jiff::{SignedDuration, Timestamp};
@@ -112,7 +108,7 @@ fn openssl_and_java_read_the_keystore_and_the_truststore() {
         command.args(words).current_dir(folder.path());
         let Ok(output) = command.env("PASSWORD", text(KEYSTORE_PASSWORD)).output() else {
             let program = command.get_program().display();
-            skip::skip(&format!("{program} is not installed"));
+            chronik_test_support::skip(&format!("{program} is not installed"));
             return None;
         };
         assert!(output.status.success(), "{output:?}");

@@ -12,7 +12,6 @@ use kube::ResourceExt;
 use kube::api::{ListParams, Patch, PatchParams};
 use serde_json::json;
 
-use super::fixture::skip::skip;
 use super::fixture::{TestNamespace, test_namespace};
 
 const CLUSTERS: usize = 20;
@@ -26,7 +25,9 @@ async fn an_operator_with_twenty_settled_clusters_idles() {
         return;
     };
     let Some(program) = std::env::var_os("CHRONIK_OPERATOR") else {
-        skip("needs the operator of profile dist in CHRONIK_OPERATOR: make release-check");
+        chronik_test_support::skip(
+            "needs the operator of profile dist in CHRONIK_OPERATOR: make release-check",
+        );
         return namespace.delete().await;
     };
     let (_kubelet, admin_port) = namespace.start_kubelet();

@@ -5,7 +5,6 @@ mod locked;
 mod minio;
 mod mock;
 mod proxy;
-mod seaweedfs;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,8 +13,8 @@ use tempfile::TempDir;
 
 pub use self::locked::{LockedBucket, Version};
 pub use self::proxy::StoreProxy;
-pub use self::seaweedfs::{BUCKET, MISSING, SeaweedFs};
 use crate::cluster::free_ports;
+pub use chronik_test_support::seaweedfs::{BUCKET, MISSING, SeaweedFs};
 
 /// What the keys in the bucket begin with.
 const PREFIX: &str = "test/";

@@ -1,9 +1,6 @@
 //! One suite for all stores, and the tests of what [`Store`] adds to them.
 
 mod directory;
-#[path = "../../../../../tests/src/object_store/seaweedfs.rs"]
-#[allow(unreachable_pub)]
-mod seaweedfs;
 mod sim;
 
 use std::collections::BTreeMap;
@@ -11,6 +8,7 @@ use std::net::TcpListener;
 
 use chronik_base::io::disk::real::RealDisk;
 use chronik_base::testing::{short_or_long, skip};
+use chronik_test_support::seaweedfs;
 
 use super::sim::{Faults, SimStore};
 use super::*;

@@ -1,4 +1,4 @@
-//! Reports skipped tests. Other crates' tests include this file, so it uses only the standard library.
+//! Reports skipped tests.
 
 use std::io::Write;
 

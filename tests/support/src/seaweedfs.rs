@@ -1,5 +1,4 @@
-//! A real S3 server, SeaweedFS, on 127.0.0.1. The tests of `chronik-remote` include this file, so it
-//! uses only the standard library and `tempfile`.
+//! A real S3 server, SeaweedFS, on 127.0.0.1.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
