@@ -91,7 +91,9 @@ fn a_follower_far_above_its_limit_cuts_only_its_largest_logs_and_keeps_open_tran
 
 #[test]
 fn logs_with_far_more_producers_than_the_limit_open_within_it_and_whole() {
-    for has_snapshots in [true, false] {
+    // Logs that open at the same time count each other's producers, so all may be cut to their share of half the limit.
+    let cases = [(1, 200), (8, 100)].map(|it| [(true, it), (false, it)]);
+    for (has_snapshots, (recovery_threads, fewest)) in cases.into_iter().flatten() {
         let node = Node::start(SimDisk::new());
         for partition in 0..10 {
             write(&node, &log_of(&node, partition), 0..300);
@@ -100,9 +102,13 @@ fn logs_with_far_more_producers_than_the_limit_open_within_it_and_whole() {
             node.manager.close().expect("closed");
         }
         let disk = node.disk.kill();
-        let options = (wal_options(), limited(200));
+        let options = LogManagerOptions {
+            recovery_threads,
+            ..limited(200)
+        };
+        let options = (wal_options(), options);
         let node = Node::start_with_all(disk, false, options, START_MS).expect("starts");
-        assert!((200..=700).contains(&used(&node)), "{}", used(&node));
+        assert!((fewest..=700).contains(&used(&node)), "{}", used(&node));
         for partition in 0..10 {
             let log = log_of(&node, partition);
             let ids = ids(&log);
