@@ -358,7 +358,8 @@ async fn a_request_that_finds_the_store_down_is_counted_and_shown_until_the_stor
     sleep(OPTIONS.interval / 10).await;
     assert!(ownership.last_error().is_some());
     controller.sim.set_down(false);
-    sleep(OPTIONS.interval / 10).await;
+    // A request that hangs ends after a minute. The next regular check is much later.
+    sleep(OPTIONS.interval / 3).await;
     assert_eq!(ownership.last_error(), None);
 }
 
