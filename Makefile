@@ -29,10 +29,16 @@ build: ## build the broker, the operator and the kubectl plugin for release
 test-binary: ## build target/debug/chronik, which the tests start, unless CHRONIK_BIN names another binary
 	$(if $(CHRONIK_BIN),,$(CARGO) build -j$(JOBS) --workspace --bin chronik --examples)
 
-test: ## every test that needs no Kubernetes: unit, property, real processes, real clients
+# The least work for a build of everything. To repeat single tests while you edit, `tests/run` builds incrementally.
+test test-long e2e: export CARGO_INCREMENTAL ?= 0
+test test-long e2e: export CARGO_PROFILE_DEV_CODEGEN_UNITS ?= 1
+# librdkafka and lz4 ignore the profile, and would take minutes to optimise.
+test test-long e2e: export CFLAGS ?= -O0 -g0
+
+test: ## the quick tests that need no Kubernetes: unit, property, real processes, real clients
 	JOBS=$(JOBS) tests/run
 
-test-long: ## the same, with more seeds, cases and rounds
+test-long: ## also the slow tests, and more seeds, cases and rounds
 	JOBS=$(JOBS) CHRONIK_LONG=1 tests/run
 
 console-test: test-binary ## all tests of the web console in a browser; needs chromium, npm and Python
