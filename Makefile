@@ -30,10 +30,11 @@ test-binary: ## build target/debug/chronik, which the tests start, unless CHRONI
 	$(if $(CHRONIK_BIN),,$(CARGO) build -j$(JOBS) --workspace --bin chronik --examples)
 
 # The least work for a build of everything. To repeat single tests while you edit, `tests/run` builds incrementally.
-test test-long e2e: export CARGO_INCREMENTAL ?= 0
-test test-long e2e: export CARGO_PROFILE_DEV_CODEGEN_UNITS ?= 1
+FULL_RUNS := test test-long $(if $(CHRONIK_E2E_PROFILE),,e2e)
+$(FULL_RUNS): export CARGO_INCREMENTAL ?= 0
+$(FULL_RUNS): export CARGO_PROFILE_DEV_CODEGEN_UNITS ?= 1
 # librdkafka and lz4 ignore the profile, and would take minutes to optimise.
-test test-long e2e: export CFLAGS ?= -O0 -g0
+$(FULL_RUNS): export CFLAGS ?= -O0 -g0
 
 test: ## the quick tests that need no Kubernetes: unit, property, real processes, real clients
 	JOBS=$(JOBS) tests/run

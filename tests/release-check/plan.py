@@ -22,7 +22,17 @@ API_FUZZER = "tests/api-fuzz/*"
 RELEASES = ("e72c373", "b6c80e11", "f23af196", "70d79aa5")
 
 # Only lint reads these, unless a step names one as an input or in its command.
-PROSE_AND_SCRIPTS = ("docs/*", "*.md", ".ci/*", ".github/*", f"{HERE}/*", "tests/run", "tests/slow-tests.txt", "tests/ruff.toml", API_FUZZER)
+PROSE_AND_SCRIPTS = (
+    "docs/*",
+    "*.md",
+    ".ci/*",
+    ".github/*",
+    f"{HERE}/*",
+    "tests/run",
+    "tests/slow-tests.txt",
+    "tests/ruff.toml",
+    API_FUZZER,
+)
 # A step depends on these directories only if it names them, and on all others in any case.
 DEPLOYMENT = ("charts", "crds", "deploy", "operator")
 SUITES = (

@@ -117,7 +117,12 @@ class PlanTest(unittest.TestCase):
             self.assertEqual(unconcerned, {"build-releases", "build-old-images"}, path)
 
     def test_a_fix_to_a_test_in_rust_repeats_no_step_with_the_released_binaries(self) -> None:
-        for path in ["broker/src/wal/tests/crash.rs", "broker/sim/src/lib.rs", "tests/support/src/skip.rs", "tests/src/node/mod.rs"]:
+        for path in [
+            "broker/src/wal/tests/crash.rs",
+            "broker/sim/src/lib.rs",
+            "tests/support/src/skip.rs",
+            "tests/src/node/mod.rs",
+        ]:
             self.assertIn("unit", dependents(path), path)
             self.assertEqual(dependents(path) & {"soak", "packages", "release", "api", "console"}, set(), path)
 

@@ -61,8 +61,8 @@ impl DamagedLogs {
         self.additions.subscribe()
     }
 
-    /// Waits until the metadata has all damage and all repairs that this node knew of at the call, or the
-    /// node stops.
+    /// Waits until the metadata has all damage and all repairs that this node knew of at the call. The
+    /// caller needs a timeout, because that can't happen without a leader, or once the node stops.
     pub async fn until_reported(&self) {
         let (waiter, reported) = oneshot::channel();
         self.waiters.lock().push(waiter);
