@@ -20,12 +20,14 @@ fn open_ports(node: &Node) -> usize {
     let files: BTreeSet<_> = files.map(|it| it.display().to_string()).collect();
     let table =
         |name| fs::read_to_string(format!("/proc/{}/net/{name}", node.pid())).unwrap_or_default();
-    let is_own_listener = |line: &&str| {
+    let listener = |line: &str| {
         let fields: Vec<_> = line.split_whitespace().collect();
-        fields[3] == "0A" && files.contains(&format!("socket:[{}]", fields[9]))
+        (fields[3] == "0A").then(|| format!("socket:[{}]", fields[9]))
     };
-    let count = |name| table(name).lines().filter(is_own_listener).count();
-    count("tcp") + count("tcp6")
+    // A set, because Linux can repeat lines if other processes open ports while the table is read.
+    let tables = table("tcp") + &table("tcp6");
+    let listeners: BTreeSet<_> = tables.lines().filter_map(listener).collect();
+    listeners.intersection(&files).count()
 }
 
 test_releases_since!(V0_1, an_upgrade_opens_no_port);
