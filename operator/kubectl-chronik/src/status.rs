@@ -171,7 +171,11 @@ fn summary(status: &Value, now: Timestamp) -> Vec<[String; 2]> {
     }
     for condition in status["conditions"].as_array().into_iter().flatten() {
         let (value, message) = (field(&condition["status"]), field(&condition["message"]));
-        add(&field(&condition["type"]), format!("{value:<8} {message}"));
+        // The manual's tables are looked up by the reason.
+        let reason = condition["reason"].as_str();
+        let reason = reason.map_or_else(String::new, |it| format!(" ({it})"));
+        let text = format!("{value:<8} {message}{reason}");
+        add(&field(&condition["type"]), text);
     }
     rows
 }

@@ -236,7 +236,7 @@ fn the_status_has_all_listeners_and_offline_partitions_in_straight_columns() {
         json!({ "kind": "Roll", "step": "Waiting", "cause": "spec.image changed" });
     status["rebalance"] = json!({ "state": "Running", "progress": "1/4", "bytesLeft": 3 << 20 });
     status["conditions"] = json!([
-        { "type": "Ready", "status": "False", "message": "No." },
+        { "type": "Ready", "status": "False", "reason": "NodesDown", "message": "No." },
         { "type": "ListenersReady", "status": "True", "message": "Yes." },
     ]);
     let expected = "\
@@ -250,7 +250,7 @@ default/events  1/3 ready  version -
   cause           spec.image changed
   offline         orders:1, orders:7
   rebalance       1/4 moves, 3 MiB left to copy
-  Ready           False    No.
+  Ready           False    No. (NodesDown)
   ListenersReady  True     Yes.
 
 NODE  POD            READY  VOTER  VERSION  LEADERS  OUT OF SYNC
