@@ -64,14 +64,15 @@ image_of_directory() {
 
 is_dynamic() { [[ $(LC_ALL=C readelf --program-headers "$1") = *INTERP* ]]; }
 
-# copy_binary ARCHITECTURE FROM TO: copies it without debugging information. The symbols stay, for backtraces.
+# copy_binary ARCHITECTURE FROM TO: copies it without debugging information. The symbols of functions stay,
+# for backtraces.
 copy_binary() {
   [[ -f $2 ]] || fail "the binary $2 does not exist"
   local machine=X86-64
   if [[ $1 = arm64 ]]; then machine=AArch64; fi
   [[ $(LC_ALL=C readelf --file-header "$2") = *Machine:*$machine* ]] || fail "$2 is not a binary for $1"
   mkdir -p "$(dirname "$3")"
-  "$(tool_for "$1" strip)" --strip-debug -o "$3" "$2"
+  "$(tool_for "$1" strip)" --strip-debug --wildcard -N 'anon.*' -N 'GCC_except_table*' -o "$3" "$2"
   chmod 755 "$3"
 }
 
