@@ -72,15 +72,13 @@ image() {
     "$(emulator_for "$2")" "$tree/$1" --version | grep -xF "$1 ${version%-git.*}"
 }
 
-build_id() { LC_ALL=C readelf --notes "$1" | grep 'Build ID'; }
-
 packages() { # ARCHITECTURE
-  local deb=$out/chronik_${version}_$1.deb tree=$work/packages-$1 id
+  local deb=$out/chronik_${version}_$1.deb tree=$work/packages-$1
   mkdir -p "$tree/archive" && dpkg-deb --extract "$deb" "$tree/deb" &&
     tar -xzf "$out/chronik-$version-$(cpu_of "$1")-unknown-linux-gnu.tar.gz" -C "$tree/archive" --strip-components=1 &&
     [[ $(dpkg-deb --field "$deb" Architecture) = "$1" && $(dpkg-deb --field "$deb" Version) = "${version//-/\~}" ]] &&
     cmp "$tree/deb/usr/bin/chronik" "$tree/archive/bin/chronik" &&
-    id=$(build_id "$tree/deb/usr/bin/chronik") && [[ $id = "$(build_id "$work/chronik-$1/chronik")" ]] &&
+    cmp "$tree/deb/usr/bin/chronik" "$work/chronik-$1/chronik" &&
     ls "$tree"/{deb/usr,archive}/share/man/man1/chronik-topic-create.1.gz
 }
 
