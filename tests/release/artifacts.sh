@@ -72,13 +72,20 @@ image() {
     "$(emulator_for "$2")" "$tree/$1" --version | grep -xF "$1 ${version%-git.*}"
 }
 
+# Without their symbols, which an image with a dynamically linked binary lacks.
+is_same_program() { # ARCHITECTURE FILE FILE
+  local strip=strip
+  [[ $(cpu_of "$1") = "$(uname -m)" ]] || strip=$(cpu_of "$1")-linux-gnu-strip
+  "$strip" -o "$work/first" "$2" && "$strip" -o "$work/second" "$3" && cmp "$work/first" "$work/second"
+}
+
 packages() { # ARCHITECTURE
   local deb=$out/chronik_${version}_$1.deb tree=$work/packages-$1
   mkdir -p "$tree/archive" && dpkg-deb --extract "$deb" "$tree/deb" &&
     tar -xzf "$out/chronik-$version-$(cpu_of "$1")-unknown-linux-gnu.tar.gz" -C "$tree/archive" --strip-components=1 &&
     [[ $(dpkg-deb --field "$deb" Architecture) = "$1" && $(dpkg-deb --field "$deb" Version) = "${version//-/\~}" ]] &&
     cmp "$tree/deb/usr/bin/chronik" "$tree/archive/bin/chronik" &&
-    cmp "$tree/deb/usr/bin/chronik" "$work/chronik-$1/chronik" &&
+    is_same_program "$1" "$tree/deb/usr/bin/chronik" "$work/chronik-$1/chronik" &&
     ls "$tree"/{deb/usr,archive}/share/man/man1/chronik-topic-create.1.gz
 }
 
