@@ -67,11 +67,12 @@ class Profiler:
             fifo.unlink(missing_ok=True)
             os.mkfifo(fifo)
         command = ["perf", *perf, "-p", str(self.node.pids[0]), "-D", "-1", "--control", f"fifo:{control},{ready}"]
-        with subprocess.Popen(command, stderr=subprocess.DEVNULL) as process:
+        with subprocess.Popen(command) as process:
             try:
                 control.write_text("enable\n")
                 with ready.open() as answer:
-                    answer.readline()
+                    if not answer.readline():
+                        sys.exit(f"perf {perf[0]} has ended with status {process.wait()} before the load began")
                 report = self.node.load(arguments)
             finally:
                 process.send_signal(signal.SIGINT)
