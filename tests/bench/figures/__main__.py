@@ -13,12 +13,21 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from . import REPOSITORY, FiguresError
-from .measurement import Job, Measurement, Series, write_atomically
+from .measurement import MAX_STEAL, Job, Measurement, Series, write_atomically
 from .render import Report, Table, check_markers, render_page
 from .subject import Binary, build, check_clean, check_writeback, describe_machine, dist_path, named_binary
 from .tables import PAGES
 
 Pages = Mapping[str, Mapping[str, Table]]
+
+
+def allowed_steal(variables: Mapping[str, str]) -> float:
+    """The share of steal time up to which a measurement counts."""
+    if not (percent := variables.get("MAX_STEAL")):
+        return MAX_STEAL
+    if not re.fullmatch(r"[0-9]{1,2}", percent):
+        raise FiguresError(f"MAX_STEAL={percent} is not a whole number of percent below 100")
+    return int(percent) / 100
 
 
 class Run:
@@ -32,6 +41,7 @@ class Run:
         cache = Path(variables.get("XDG_CACHE_HOME") or Path.home() / ".cache").resolve() / "chronik/figures"
         self.store = self.trial / "results" if self.trial else cache
         self.machine = describe_machine()
+        self.max_steal = allowed_steal(variables)
         self.needed: dict[Measurement, list[Series]] = {}
         for tables in pages.values():
             for series in (series for table in tables.values() for series in table.series()):
@@ -95,7 +105,7 @@ class Run:
             return True
         start = time.monotonic()
         try:
-            job.measure(binary, self.variables)
+            job.measure(binary, self.variables, self.max_steal)
         except FiguresError as error:
             print(f"FAILED: {error}")
             return False

@@ -75,6 +75,8 @@ class Series:
 class Result:
     date: str
     samples: list[dict[str, str | float]]
+    # The share of steal time. A table names it if it is above MAX_STEAL.
+    steal: float = 0.0
 
     def values(self, series: Series) -> list[float]:
         """In the order of the rounds."""
@@ -136,12 +138,12 @@ class Job:
             return None
         try:
             content = json.loads(self.path.read_text(encoding="utf-8"))
-            result = Result(content["date"], content["samples"])
+            result = Result(content["date"], content["samples"], float(content.get("steal", 0)))
             return None if self.missing(result) else result
         except (ValueError, KeyError, TypeError) as error:
             raise FiguresError(f"{self.path} is damaged ({error!r}): delete it to measure again") from error
 
-    def measure(self, binary: Path, variables: Mapping[str, str]) -> None:
+    def measure(self, binary: Path, variables: Mapping[str, str], max_steal: float) -> None:
         """Stores the result only if the benchmark has succeeded, has skipped nothing, and had the cores."""
         log, samples = self.path.with_suffix(".log"), self.path.with_suffix(".samples")
         write_atomically(samples, "")
@@ -158,11 +160,11 @@ class Job:
             result = Result(datetime.date.today().isoformat(), [json.loads(line) for line in lines])
             if missing := self.missing(result):
                 raise FiguresError(f"it has not measured {missing[0]}" + " and more" * (len(missing) > 1))
-            steal = (stolen_seconds() - stolen) / (time.monotonic() - start)
+            result.steal = (stolen_seconds() - stolen) / (time.monotonic() - start)
             if not self.is_trial:
                 check_writeback()
-                if steal > MAX_STEAL:
-                    raise FiguresError(f"the host is busy: steal time was {steal:.1%}, and may be {MAX_STEAL:.0%}")
+                if result.steal > max_steal:
+                    raise FiguresError(f"steal time was {result.steal:.1%}, and MAX_STEAL allows {max_steal:.0%}")
         except (FiguresError, OSError, ValueError) as error:
             tail = "\n".join(log.read_text(errors="replace").splitlines()[-8:])
             raise FiguresError(f"{error}. The end of {log}:\n{tail}") from error

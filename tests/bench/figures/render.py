@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from . import FiguresError
-from .measurement import Measurement, Result, Series
+from .measurement import MAX_STEAL, Measurement, Result, Series
 
 BLOCK = re.compile(r"^(<!-- figures: (\S+) -->\n)(?:(?!<!-- figures).)*?^(<!-- /figures -->)$", re.M | re.S)
 
@@ -127,7 +127,9 @@ class Table:
         scripts = {it.measurement.script for it in series}
         script = scripts.pop() if len(scripts) == 1 else "make figures"
         machine = f" Machine: {report.machine}." if self.names_machine else ""
-        return f"Commit {report.commit}, profile `{report.profile}`, {dates}, {rounds} of `{script}`.{machine}"
+        steal = max(report.results[it.measurement].steal for it in series)
+        stolen = f" Steal time was up to {steal * 100:.1f} %." if steal > MAX_STEAL else ""
+        return f"Commit {report.commit}, profile `{report.profile}`, {dates}, {rounds} of `{script}`.{machine}{stolen}"
 
 
 def extent(values: Sequence[int] | Sequence[str]) -> str:

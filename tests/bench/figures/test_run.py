@@ -139,6 +139,26 @@ class RunTest(unittest.TestCase):
         self.stolen.side_effect = None
         self.assertEqual(self.figures(), ["second"])
 
+    def test_more_steal_time_can_be_allowed_and_the_table_then_names_it(self) -> None:
+        def measure_with(steal: float, **variables: str) -> None:
+            self.stolen.side_effect = [0, steal * 100]
+            with mock.patch("figures.measurement.time") as clock:
+                clock.monotonic.side_effect = [0, 100]
+                self.figures(**variables)
+
+        with self.assertRaisesRegex(FiguresError, "not written: both.md"):
+            measure_with(0.04, ONLY="first")
+        with self.assertRaisesRegex(FiguresError, "failed: second"):
+            measure_with(0.07)
+        with self.assertRaisesRegex(FiguresError, "failed: second"):
+            measure_with(0.09, MAX_STEAL="8")
+        with self.assertRaisesRegex(FiguresError, "MAX_STEAL=8% is not a whole number"):
+            measure_with(0.07, MAX_STEAL="8%")
+        measure_with(0.07, MAX_STEAL="8")
+        self.assertEqual(self.figures(), [])
+        self.assertIn("Steal time was up to 7.0 %.", self.page("both.md"))
+        self.assertNotIn("Steal", self.page("one.md"))
+
     def test_delayed_writeback_is_refused_before_and_after_a_measurement_except_in_a_trial(self) -> None:
         (self.home / "second").write_text('echo 60000 >"$HOME/dirty_expire_centisecs"')
         with self.assertRaisesRegex(FiguresError, "failed: second"):
