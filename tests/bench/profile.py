@@ -10,6 +10,7 @@ disturb the others. Variables: ROUND_SECONDS (2) of each run; PORT (19092) is th
 import collections
 import os
 import re
+import select
 import signal
 import statistics
 import subprocess
@@ -67,12 +68,17 @@ class Profiler:
             fifo.unlink(missing_ok=True)
             os.mkfifo(fifo)
         command = ["perf", *perf, "-p", str(self.node.pids[0]), "-D", "-1", "--control", f"fifo:{control},{ready}"]
-        with subprocess.Popen(command) as process:
+        # Opening a FIFO in one direction would wait for perf, which may have ended already.
+        with (
+            control.open("r+b", buffering=0) as orders,
+            ready.open("r+b", buffering=0) as answer,
+            subprocess.Popen(command) as process,
+        ):
             try:
-                control.write_text("enable\n")
-                with ready.open() as answer:
-                    if not answer.readline():
-                        sys.exit(f"perf {perf[0]} has ended with status {process.wait()} before the load began")
+                orders.write(b"enable\n")
+                while not select.select([answer], [], [], 0.1)[0]:
+                    if process.poll() is not None:
+                        sys.exit(f"perf {perf[0]} has ended with status {process.returncode} before the load began")
                 report = self.node.load(arguments)
             finally:
                 process.send_signal(signal.SIGINT)
