@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from harness import Cluster, cluster, print_table, read_metric, record, run
+from harness import Cluster, cluster, print_table, read_metric, record, run, wait_until
 
 SECONDS = float(os.environ.get("ROUND_SECONDS", "2"))
 # Longer, because its clients need about a second to connect.
@@ -76,9 +76,12 @@ class Profiler:
         ):
             try:
                 orders.write(b"enable\n")
-                while not select.select([answer], [], [], 0.1)[0]:
-                    if process.poll() is not None:
-                        sys.exit(f"perf {perf[0]} has ended with status {process.returncode} before the load began")
+                wait_until(
+                    "perf answers",
+                    lambda: answer in select.select([answer], [], [], 0)[0] or process.poll() is not None,
+                )
+                if process.returncode is not None:
+                    sys.exit(f"perf {perf[0]} has ended with status {process.returncode} before the load began")
                 report = self.node.load(arguments)
             finally:
                 process.send_signal(signal.SIGINT)
