@@ -142,7 +142,7 @@ impl FileData {
         let end = from + bytes.len();
         if end > self.cache.len() {
             let before = self.cache.len();
-            self.cache.resize(end, 0);
+            resize(&mut self.cache, end);
             self.lengths.push(end);
             self.note_versions(before, from);
         }
@@ -152,7 +152,7 @@ impl FileData {
 
     pub(super) fn set_len(&mut self, length: u64) {
         let before = self.cache.len();
-        self.cache.resize(length as usize, 0);
+        resize(&mut self.cache, length as usize);
         self.lengths.push(length as usize);
         self.note_versions(before, length as usize);
     }
@@ -187,7 +187,7 @@ impl FileData {
             .min()
             .unwrap_or(self.durable.len());
         self.durable.truncate(shortest);
-        self.durable.resize(self.cache.len(), 0);
+        resize(&mut self.durable, self.cache.len());
         for &sector in self.unsynced.keys() {
             let from = (sector * SECTOR).min(self.cache.len());
             let end = (from + SECTOR).min(self.cache.len());
@@ -218,7 +218,7 @@ impl FileData {
             };
             let end = (sector + 1) * SECTOR;
             if image.len() < end {
-                image.resize(end, 0);
+                resize(&mut image, end);
             }
             image[end - SECTOR..end].copy_from_slice(&versions[version]);
         }
@@ -227,7 +227,7 @@ impl FileData {
             (1, Some(&last)) => last,
             _ => self.lengths[random.random_range(0..self.lengths.len())],
         };
-        image.resize(length, 0);
+        resize(&mut image, length);
         Self {
             cache: image.clone(),
             durable: image,
@@ -236,4 +236,11 @@ impl FileData {
             ..Self::default()
         }
     }
+}
+
+/// Cuts `bytes` off, or appends zeros. Without optimisations `Vec::resize` writes each byte by itself, which
+/// would take a fifth of the time of the tests that use this disk.
+fn resize(bytes: &mut Vec<u8>, length: usize) {
+    bytes.truncate(length);
+    bytes.extend_from_slice(&vec![0; length - bytes.len()]);
 }
