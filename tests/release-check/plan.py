@@ -210,7 +210,6 @@ def unit_steps(root: Path, cache: Path, *, is_nightly: bool) -> Iterator[Step]:
         RUST_TESTS,
         LONG,
         builds=ON_TESTS,
-        expected_skips=("that KUBECONFIG names",),
     )
     schedules = f"{unit.command} --ignored many_schedules"
     yield replace(unit, name="unit-schedules", command=schedules, minutes=3, is_nightly_only=True)
@@ -280,7 +279,7 @@ def artifact_steps(*, is_nightly: bool) -> Iterator[Step]:
     idle = f"CHRONIK_OPERATOR={DIST}/chronik-operator {idle}"
     builds = ON_DIST + ON_TESTS
     yield Step(
-        "idle-operator", idle, inputs(*DEPLOYMENT), RUST_TESTS, minutes=2, builds=builds, cluster=kube_cluster.ANY
+        "idle-operator", idle, inputs(*DEPLOYMENT), RUST_TESTS, minutes=3, builds=builds, cluster=kube_cluster.ANY
     )
 
 
@@ -371,7 +370,7 @@ def all_steps(root: Path, cache: Path, is_nightly: bool) -> list[Step]:
             tools=str(cache / "rust-macos/bin"),
             outside_need=("a Mac, or the internet for `rustup target add`", "target may not be installed"),
         ),
-        Step("build-tests", "tests/run process unit -- --list", inputs(*SEPARATE), minutes=12),
+        Step("build-tests", "tests/run process unit -- --list", inputs(*SEPARATE), minutes=11),
         *unit_steps(root, cache, is_nightly=is_nightly),
         *process_steps(root, cache, is_nightly=is_nightly),
         *client_steps(is_nightly=is_nightly),

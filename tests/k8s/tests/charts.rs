@@ -362,8 +362,13 @@ fn the_operator_can_create_and_change_only_its_own_definitions() {
         .flatten()
         .filter(|it| it["resources"][0] == "customresourcedefinitions")
         .collect();
-    let definitions = chronik_operator::crd::yaml::definitions().into_iter();
-    let mut names: Vec<_> = definitions.map(|it| it.metadata.name).collect();
+    // A test of the operator checks that each of its definitions has a file with its name.
+    let files = std::fs::read_dir(path("crds")).expect("the directory exists");
+    let mut names: Vec<String> = files
+        .map(|it| it.expect("it can be read").file_name())
+        .filter_map(|it| Some(it.to_str()?.strip_suffix(".yaml")?.to_owned()))
+        .filter(|it| it != "kustomization")
+        .collect();
     names.sort();
     let expected = json!({
         "apiGroups": ["apiextensions.k8s.io"], "resources": ["customresourcedefinitions"],
