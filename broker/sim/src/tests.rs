@@ -1,5 +1,5 @@
-//! The seeds that are run: recorded ones and a few others by `make test`, and any number of random
-//! ones by `make sim`.
+//! The seeds that are run: the first few by `make test`, more and the recorded ones by `make test-long`,
+//! and any number of random ones by `make sim`.
 
 use std::collections::BTreeSet;
 
@@ -139,7 +139,7 @@ fn recorded_seeds_find_no_bug_any_more() {
 
 #[test]
 fn the_first_seeds_find_no_bug() {
-    for seed in 0..short_or_long(12, 60) {
+    for seed in 0..short_or_long(8, 60) {
         assert_holds(seed, Scenario::from_seed);
     }
 }

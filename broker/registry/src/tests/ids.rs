@@ -124,7 +124,7 @@ async fn simulate(seed: u64, planted: Option<Planted>) -> Result<(), String> {
 
 #[tokio::test]
 async fn no_id_is_given_to_another_schema() {
-    for seed in 0..short_or_long(40, 2000) {
+    for seed in 0..short_or_long(16, 2000) {
         simulate(seed, None).await.unwrap();
     }
 }

@@ -1,12 +1,12 @@
-//! The seeds with mirrors that `make test` runs.
+//! The seeds with mirrors that the tests run.
 //!
-//! Without `tokio_unstable` a seed fixes the scenario, but not the order of the tasks. So these seeds
+//! Without `tokio_unstable` a seed fixes the scenario, but not the order of the tasks. So the pinned seeds
 //! are those that do their job in most orders, and further ones are run if they don't.
 
 use chronik_core::planted_bugs::PlantedBug;
 
 use crate::scenario::Scenario;
-use crate::tests::{assert_found_by_pinned_seeds, assert_pinned_seeds_do};
+use crate::tests::{assert_found_by_pinned_seeds, assert_holds, assert_pinned_seeds_do};
 
 /// A seed that finds each of `PlantedBug::OF_MIRRORS`.
 const FINDING_SEEDS: [u64; 8] = [5, 5, 10, 5, 12, 5, 0, 38];
@@ -32,6 +32,13 @@ const KINDS_OF_WORK: [&str; 18] = [
     "positions validated",
     "replicas compared",
 ];
+
+#[test]
+fn the_first_seeds_find_no_bug() {
+    for seed in 0..2 {
+        assert_holds(seed, Scenario::with_mirrors);
+    }
+}
 
 #[test]
 fn the_pinned_seeds_find_no_bug_and_do_every_kind_of_work() {

@@ -1,6 +1,6 @@
-//! The seeds with object storage that `make test` runs.
+//! The seeds with object storage that the tests run.
 //!
-//! Without `tokio_unstable` a seed fixes the scenario, but not the order of the tasks. So these seeds
+//! Without `tokio_unstable` a seed fixes the scenario, but not the order of the tasks. So the pinned seeds
 //! are those that do their job in most orders, and further ones are run if they don't.
 
 use chronik_core::planted_bugs::PlantedBug;
@@ -30,6 +30,13 @@ const KINDS_OF_WORK: [&str; 16] = [
     "buckets without orphans",
     "offsets restored",
 ];
+
+#[test]
+fn the_first_seeds_find_no_bug() {
+    for seed in 0..2 {
+        assert_holds(seed, Scenario::with_store);
+    }
+}
 
 #[test]
 fn the_pinned_seeds_find_no_bug_and_do_every_kind_of_work() {

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use chronik_base::record::batch::HEADER_BYTES;
+use chronik_base::testing::short_or_long;
 use proptest::prelude::*;
 
 use super::*;
@@ -41,7 +42,7 @@ pub(super) fn fill(node: &Node, log: &Log, records: &[(u8, Option<u16>)]) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(24))]
+    #![proptest_config(ProptestConfig::with_cases(short_or_long(8, 24)))]
     #[test]
     fn readers_see_the_same_table_before_and_after(
         records in prop::collection::vec((0u8..6, prop::option::weighted(0.8, any::<u16>())), 1..120),

@@ -2,6 +2,7 @@
 //! producer state and the aborted transactions are always those that all batches lead to.
 
 use chronik_base::record::{EndTransactionMarker, TransactionResult};
+use chronik_base::testing::short_or_long;
 use proptest::prelude::*;
 
 use super::*;
@@ -145,7 +146,7 @@ impl Model {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(short_or_long(24, 64)))]
     #[test]
     fn the_producer_state_is_that_of_all_batches(
         steps in prop::collection::vec(step(), 1..120),

@@ -2,6 +2,7 @@
 //! whatever the leader purges meanwhile.
 
 use chronik_base::ids::NodeId;
+use chronik_base::testing::short_or_long;
 use proptest::prelude::*;
 
 use super::compaction::{keyed, newest_values};
@@ -185,7 +186,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(32))]
+    #![proptest_config(ProptestConfig::with_cases(short_or_long(12, 32)))]
     #[test]
     fn rule_17_a_follower_ends_with_the_keys_of_its_leader(steps in prop::collection::vec(step(), 20..60)) {
         let (mut leader_node, node) = (start(), start());

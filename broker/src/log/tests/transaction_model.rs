@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use chronik_base::io::disk::Disk;
 use chronik_base::record::{EndTransactionMarker, TransactionResult};
+use chronik_base::testing::short_or_long;
 use proptest::prelude::*;
 
 use super::transactions::files_with_suffix;
@@ -255,7 +256,7 @@ impl Model {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig::with_cases(short_or_long(16, 48)))]
     #[test]
     fn a_consumer_sees_only_committed_transactions(
         steps in prop::collection::vec(step(), 1..200),

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_base::ids::{PartitionIndex, TopicPartition};
+use chronik_base::testing::short_or_long;
 use proptest::prelude::*;
 
 use crate::metadata::testing::{Cluster, ids};
@@ -46,6 +47,8 @@ fn a_change_of_one_partition_copies_few_others() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(short_or_long(64, 256)))]
+
     #[test]
     fn the_changed_partitions_are_found_also_in_an_image_from_a_snapshot(
         changed in prop::collection::btree_set(0..600, 0..20),

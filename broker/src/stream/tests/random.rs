@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use chronik_base::testing::short_or_long;
 use proptest::prelude::*;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -205,7 +206,7 @@ fn finish(mut run: RandomRun) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 60, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(short_or_long(24, 60)))]
 
     #[test]
     fn no_schedule_loses_or_changes_what_was_acknowledged(seed: u64, steps in 20..250_usize) {

@@ -299,7 +299,7 @@ fn bytes_that_look_like_a_round_are_not_taken_for_one() {
 /// The exception is damage that looks like a torn end: the newest four rounds are left alone.
 #[test]
 fn whatever_is_damaged_the_wal_starts_and_either_loses_nothing_or_says_so() {
-    for seed in 0..chronik_base::testing::short_or_long(300, 5000) {
+    for seed in 0..chronik_base::testing::short_or_long(100, 5000) {
         let mut random = SmallRng::seed_from_u64(seed);
         let mut f = Fixture::open(&SimDisk::new(), options());
         let appends = random.random_range(5..70);

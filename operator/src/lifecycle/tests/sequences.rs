@@ -160,7 +160,7 @@ fn a_rebalance_ends_whenever_the_operator_or_the_controller_dies() {
 }
 
 proptest! {
-    #![proptest_config(cases(100, 300))]
+    #![proptest_config(cases(40, 300))]
 
     #[test]
     fn a_roll_ends_with_all_leaders_back(rounds in prop::collection::vec(any_round(), 0..30)) {
@@ -205,7 +205,7 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(cases(40, 300))]
+    #![proptest_config(cases(16, 300))]
 
     /// Whatever stays broken, the status says so: by a problem, or by an operation without progress.
     #[test]

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use chronik_base::testing::short_or_long;
 use proptest::prelude::*;
 use proptest::test_runner::TestCaseError;
 
@@ -399,7 +400,7 @@ impl GroupModel {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(short_or_long(100, 300)))]
 
     #[test]
     fn groups_become_stable_after_any_events(events in prop::collection::vec(event(), 0..120)) {

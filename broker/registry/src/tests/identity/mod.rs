@@ -4,18 +4,19 @@ mod avro;
 mod protobuf;
 mod protobuf_clients;
 
+use chronik_base::testing::short_or_long;
 use rand::SeedableRng as _;
 use rand::rngs::SmallRng;
 use serde_json::Value;
 
 use super::Leader;
 
-/// One for each case of a property: `count`, or 20 times as many in the long tests.
+/// One for each case of a property: half of `count`, or 20 times `count` in the long tests.
 fn generators(count: u64) -> impl Iterator<Item = SmallRng> {
-    let number = |name| std::env::var(name).map_or(0, |text| text.parse::<u64>().unwrap());
-    let first = number("PROPTEST_RNG_SEED") << 32;
-    let factor = if number("CHRONIK_LONG") == 1 { 20 } else { 1 };
-    (first..first + factor * count).map(SmallRng::seed_from_u64)
+    let seed = std::env::var("PROPTEST_RNG_SEED").map_or(0, |text| text.parse::<u64>().unwrap());
+    let first = seed << 32;
+    let count = short_or_long(count.div_ceil(2), 20 * count);
+    (first..first + count).map(SmallRng::seed_from_u64)
 }
 
 impl Leader {

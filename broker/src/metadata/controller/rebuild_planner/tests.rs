@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use chronik_base::ids::Offset;
+use chronik_base::testing::short_or_long;
 use proptest::prelude::*;
 
 use super::*;
@@ -562,7 +563,7 @@ impl Scene {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(short_or_long(24, 64)))]
 
     #[test]
     fn no_sequence_of_failures_costs_redundancy_and_the_last_loss_is_repaired(

@@ -226,7 +226,7 @@ async fn a_batch_that_has_moved_within_its_gaps_keeps_its_order_and_content() {
 
 #[tokio::test(start_paused = true)]
 async fn rule_22_any_damage_of_one_replica_is_repaired_in_each_seed() {
-    for seed in seeds(40, 2000) {
+    for seed in seeds(16, 2000) {
         run_seed(seed).await;
     }
 }

@@ -206,7 +206,7 @@ fn without_a_raft_leader_no_pool_takes_the_id_of_a_surplus_node() {
 }
 
 proptest! {
-    #![proptest_config(cases(150, 4000))]
+    #![proptest_config(cases(50, 4000))]
 
     #[test]
     fn a_cluster_converges_or_its_status_names_a_step_after_which_it_does(

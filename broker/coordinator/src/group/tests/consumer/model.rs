@@ -3,6 +3,7 @@
 //! after the faults each partition gets an owner.
 
 use chronik_base::io::rng::Rng;
+use chronik_base::testing::short_or_long;
 use proptest::prelude::*;
 
 use super::*;
@@ -289,7 +290,7 @@ impl Model {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: ProptestConfig::default().cases / 4, max_shrink_iters: 0, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: ProptestConfig::default().cases / short_or_long(12, 4), max_shrink_iters: 0, ..ProptestConfig::default() })]
 
     #[test]
     fn no_partition_has_two_owners_and_the_group_settles(seed: u64) {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use chronik_base::testing::short_or_long;
 use proptest::prelude::*;
 
 use super::*;
@@ -304,7 +305,7 @@ async fn check_responses(has_session: bool, steps: Vec<Step>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(100))]
+    #![proptest_config(ProptestConfig::with_cases(short_or_long(32, 100)))]
 
     #[test]
     fn skipping_idle_partitions_changes_no_response(has_session in any::<bool>(), steps in steps()) {
