@@ -35,6 +35,10 @@ $(FULL_RUNS): export CARGO_INCREMENTAL ?= 0
 $(FULL_RUNS): export CARGO_PROFILE_DEV_CODEGEN_UNITS ?= 1
 # librdkafka and lz4 ignore the profile, and would take minutes to optimise.
 $(FULL_RUNS): export CFLAGS ?= -O0 -g0
+# With huge pages for its allocator, jemalloc, rustc needs about 7 % less CPU time on Linux.
+ifeq ($(shell uname),Linux)
+$(FULL_RUNS): export MALLOC_CONF ?= thp:always,metadata_thp:always
+endif
 
 test: ## the quick tests that need no Kubernetes: unit, property, real processes, real clients
 	JOBS=$(JOBS) tests/run
