@@ -165,11 +165,4 @@ mod tests {
             "docs/reference/crd.md is stale: run `make docs`"
         );
     }
-
-    #[test]
-    fn the_files_in_crds_are_current() {
-        let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../crds");
-        let stale = crate::crd::yaml::stale_files(directory.as_ref());
-        assert!(stale.is_empty(), "{stale:?} are stale: run `make crds`");
-    }
 }

@@ -71,15 +71,30 @@ pub fn stale_files(folder: &Path) -> Vec<PathBuf> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
+
+    const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crds");
 
     #[test]
     fn the_files_are_what_the_types_say() {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crds");
         assert_eq!(
-            stale_files(&folder),
+            stale_files(Path::new(FOLDER)),
             Vec::<PathBuf>::new(),
             "run `make crds`"
         );
+    }
+
+    /// The tests of the charts take the definitions that the operator may change from these files.
+    #[test]
+    fn each_file_of_a_definition_has_a_type() {
+        let files: BTreeSet<String> = std::fs::read_dir(FOLDER)
+            .unwrap()
+            .map(|file| file.unwrap().file_name().into_string().unwrap())
+            .filter(|name| Path::new(name).extension().is_some_and(|it| it == "yaml"))
+            .filter(|name| name != "kustomization.yaml")
+            .collect();
+        assert_eq!(files, definitions().iter().map(file_name).collect());
     }
 }
