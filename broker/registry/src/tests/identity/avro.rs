@@ -88,7 +88,7 @@ fn body(types: &[Type], id: usize, inlines: bool) -> Value {
 
 #[tokio::test]
 async fn a_schema_is_found_by_its_inlined_and_its_referencing_text() {
-    for mut rng in generators(150) {
+    for mut rng in generators(75, 3000) {
         let (leader, mut types) = (Leader::new(), generate(&mut rng));
         for id in (1..types.len()).rev().filter(|&id| types[id].is_referenced) {
             leader

@@ -11,12 +11,11 @@ use serde_json::Value;
 
 use super::Leader;
 
-/// One for each case of a property: half of `count`, or 20 times `count` in the long tests.
-fn generators(count: u64) -> impl Iterator<Item = SmallRng> {
+/// One for each case of a property, which has `long` cases in the long tests.
+fn generators(short: u64, long: u64) -> impl Iterator<Item = SmallRng> {
     let seed = std::env::var("PROPTEST_RNG_SEED").map_or(0, |text| text.parse::<u64>().unwrap());
     let first = seed << 32;
-    let count = short_or_long(count.div_ceil(2), 20 * count);
-    (first..first + count).map(SmallRng::seed_from_u64)
+    (first..first + short_or_long(short, long)).map(SmallRng::seed_from_u64)
 }
 
 impl Leader {

@@ -119,7 +119,7 @@ async fn connect_finds_a_schema_whose_group_it_has_moved() {
 
 #[tokio::test]
 async fn each_index_names_the_same_message_in_what_is_sent_and_what_is_served() {
-    for mut rng in generators(25) {
+    for mut rng in generators(13, 500) {
         let (leader, file) = (Leader::new(), generate(&mut rng));
         let mut cases = Vec::new();
         for sender in Sender::ALL {
@@ -164,7 +164,7 @@ async fn each_index_names_the_same_message_in_what_is_sent_and_what_is_served() 
 
 #[tokio::test]
 async fn every_served_text_is_found_after_java_has_printed_it() {
-    for mut rng in generators(25) {
+    for mut rng in generators(13, 500) {
         let file = generate(&mut rng);
         for (sender, query) in Sender::ALL
             .into_iter()
@@ -180,7 +180,7 @@ async fn every_served_text_is_found_after_java_has_printed_it() {
 
 #[tokio::test]
 async fn a_lookup_finds_a_version_with_other_indexes_only_if_none_has_its_own() {
-    for mut rng in generators(25) {
+    for mut rng in generators(13, 500) {
         let (leader, file) = (Leader::new(), generate(&mut rng));
         let id = leader.register("s", Sender::File.body(&file)).await;
         let [java, python, _] = leader.served_indexes(id).await;
@@ -386,7 +386,7 @@ async fn a_schema_of_0_3_is_found_by_what_has_registered_it() {
     for (query, stored) in STORED_BY_0_3 {
         assert_id_stays(&file, query, stored).await;
     }
-    for mut rng in generators(25) {
+    for mut rng in generators(13, 500) {
         let file = generate(&mut rng);
         for query in ["", NORMALIZE] {
             assert_id_stays(&file, query, &file.stored_by_0_3(query == NORMALIZE)).await;
@@ -429,7 +429,7 @@ async fn a_file_with_its_messages_first_replaces_an_ambiguous_version() {
 
 #[tokio::test]
 async fn during_an_upgrade_a_schema_is_stored_as_0_3_would_find_it() {
-    for mut rng in generators(20) {
+    for mut rng in generators(10, 400) {
         let file = generate(&mut rng);
         for (sender, query) in Sender::ALL
             .into_iter()
