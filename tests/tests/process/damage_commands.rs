@@ -85,7 +85,8 @@ fn a_record_without_an_intact_copy_is_named_everywhere_until_its_loss_is_accepte
     for line in [
         "partitions: 1 without an intact copy of some records",
         "t      0          0     no intact copy  1",
-        "`chronik cluster accept-loss t:0` gives up the records that have no intact copy",
+        "if you have a copy of the data directory, follow \"Restoring a segment from a copy\" in the manual",
+        "otherwise `chronik cluster accept-loss t:0` gives up the records that have no intact copy",
     ] {
         assert!(text.lines().any(|it| it == line), "{text}");
     }

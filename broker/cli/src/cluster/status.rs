@@ -366,7 +366,8 @@ fn damage_section(status: &ClusterStatus) -> String {
     let advice = if status.without_intact_copy > 0 {
         let scope = scope_without_intact_copy(&status.damage);
         format!(
-            "`chronik cluster accept-loss {scope}` gives up the records that have no intact copy\n"
+            "if you have a copy of the data directory, follow \"Restoring a segment from a copy\" in the manual\n\
+             otherwise `chronik cluster accept-loss {scope}` gives up the records that have no intact copy\n"
         )
     } else {
         String::new()

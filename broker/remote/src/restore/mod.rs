@@ -92,7 +92,7 @@ pub enum RestoreError {
     )]
     NoBackups(String),
     #[error(
-        "{store} has no backup {id}, or it has expired; the newest is {newest}; see: chronik backup list"
+        "{store} has no backup {id}, or it has expired; the newest is {newest}; see: chronik backup list --config FILE"
     )]
     NoSuchBackup {
         store: String,
@@ -100,7 +100,7 @@ pub enum RestoreError {
         newest: BackupId,
     },
     #[error(
-        "{0}; set chronik.restore.backup to the name of another backup; see: chronik backup list"
+        "{0}; set chronik.restore.backup to the name of another backup; see: chronik backup list --config FILE"
     )]
     Damaged(BackupError),
     #[error("{0}")]

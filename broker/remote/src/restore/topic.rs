@@ -17,9 +17,9 @@ use crate::store::Store;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FindTopicError {
-    #[error("{0}; name another backup with --backup; see: chronik backup list")]
+    #[error("{0}; name another backup with --backup; see: chronik backup list --config FILE")]
     Backup(#[from] BackupError),
-    #[error("there is no backup {0}, or it has expired; see: chronik backup list")]
+    #[error("there is no backup {0}, or it has expired; see: chronik backup list --config FILE")]
     NoSuchBackup(BackupId),
     #[error("backup {0} has no topic {name}", name = escape(.1))]
     NotInBackup(BackupId, String),
@@ -30,7 +30,7 @@ pub enum FindTopicError {
     )]
     Unfinished(BackupId),
     #[error(
-        "several deleted topics had this name; choose the last backup of one with --backup: {}; for their times, see: chronik backup list",
+        "several deleted topics had this name; choose the last backup of one with --backup: {}; for their times, see: chronik backup list --config FILE",
         .0.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
     )]
     Ambiguous(Vec<LastBackup>),

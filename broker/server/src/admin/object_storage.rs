@@ -210,7 +210,7 @@ fn health(
         let why = format!("the backups were last checked {age} s ago");
         (BackupHealth::Late, why)
     } else if check.is_none() && image.supports(Capability::BackupChecks) {
-        let why = "the first backup has not been checked yet";
+        let why = "none is known to restore until the last one has been checked";
         (BackupHealth::NoBackup, why.to_owned())
     } else {
         (BackupHealth::Healthy, String::new())
