@@ -191,7 +191,7 @@ pub(super) async fn run(
     }
     if is_damaged {
         note(&format!(
-            "backup {0} is damaged, perhaps in another topic; see: chronik backup verify {0} --records",
+            "backup {0} is damaged, perhaps in another topic; see: chronik backup verify {0} --records --config FILE",
             restored.backup
         ));
     }

@@ -210,7 +210,8 @@ fn health(
         let why = format!("the backups were last checked {age} s ago");
         (BackupHealth::Late, why)
     } else if check.is_none() && image.supports(Capability::BackupChecks) {
-        let why = "none is known to restore until the last one has been checked";
+        let why =
+            "none has been checked since the cluster began to use the store, or was recovered";
         (BackupHealth::NoBackup, why.to_owned())
     } else {
         (BackupHealth::Healthy, String::new())

@@ -79,7 +79,9 @@ pub(super) fn backup_condition(
             let message = "Backups have only the metadata and the tiered topics, because spec.backup.enabled is false.";
             return known(true, "TieredTopicsOnly", message);
         }
-        BackupHealth::NoBackup => return unknown("NoBackup", "The first backup is not done yet."),
+        BackupHealth::NoBackup => {
+            return unknown("NoBackup", "Waiting for a new backup and its check.");
+        }
         BackupHealth::ReadOnly => {
             let message = "The cluster was restored read-only, and takes no backups.";
             return known(false, READ_ONLY, message);
