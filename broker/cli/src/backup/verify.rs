@@ -145,7 +145,7 @@ fn parse_name(name: &str) -> Result<Option<BackupId>, Failure> {
     }
     let id = name.parse().map_err(|_| {
         Failure::Usage(format!(
-            "{name:?} is neither `latest` nor the name of a backup (see: chronik backup list)"
+            "{name:?} is neither `latest` nor the name of a backup (see: chronik backup list --config FILE)"
         ))
     });
     id.map(Some)
@@ -159,7 +159,7 @@ async fn find(store: &Store, wanted: Option<BackupId>) -> Result<BackupId, Failu
         (None, Some(latest)) => Ok(*latest),
         (Some(id), _) if kept.contains(&id) => Ok(id),
         (Some(id), _) => Err(Failure::Failed(format!(
-            "{url} has no backup {id}; it may have expired (see: chronik backup list)"
+            "{url} has no backup {id}; it may have expired (see: chronik backup list --config FILE)"
         ))),
     }
 }

@@ -213,7 +213,8 @@ impl Replication {
             span.muted {
                 (count(counts.damaged, "partition"))
                 @if counts.without_intact_copy > 0 {
-                    "; " code { "chronik cluster accept-loss" } " gives up what has no intact copy"
+                    "; restore what has no intact copy from a copy of the data directory, or give it up with "
+                    code { "chronik cluster accept-loss" }
                 }
             }
         };

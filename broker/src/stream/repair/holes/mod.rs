@@ -232,7 +232,7 @@ impl Repairs {
             tracing::error!(
                 topic = %partition.topic(), partition = %partition.index(), first_offset = %lacking.start, last_offset = lacking.end.get() - 1,
                 copies_with_other_records = mismatches.len(),
-                "no replica has an intact copy of these records; `chronik cluster accept-loss` gives them up"
+                "no replica has an intact copy of these records; restore the segment from a copy of the data directory, or give them up with `chronik cluster accept-loss`"
             );
         }
         // So that the other records can be served.
