@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 /// The newest cluster version of the build under test, which is also the format of its data directories.
-pub const NEWEST_VERSION: u32 = 6;
+pub const NEWEST_VERSION: u32 = 7;
 
 /// A release. Older ones compare as less.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -13,6 +13,7 @@ pub enum Release {
     /// The first with object storage and mirrors. It reports the version 0.2.0.
     V0_3Preview,
     V0_3,
+    V0_4,
 }
 
 impl Release {
@@ -22,6 +23,7 @@ impl Release {
             Self::V0_2 => "b6c80e11",
             Self::V0_3Preview => "f23af196",
             Self::V0_3 => "70d79aa5",
+            Self::V0_4 => "5f773487",
         }
     }
 
@@ -32,6 +34,7 @@ impl Release {
             Self::V0_2 => 3,
             Self::V0_3Preview => 4,
             Self::V0_3 => 5,
+            Self::V0_4 => 6,
         }
     }
 
@@ -56,7 +59,7 @@ impl Release {
 /// Makes a test of a `fn(Release, &Path)` for each release from the given one on. The path is the release's
 /// binary.
 ///
-/// `test_releases_since!(V0_3Preview, restores)` defines `restores::v0_3_preview` and `restores::v0_3`.
+/// `test_releases_since!(V0_3, restores)` defines `restores::v0_3` and `restores::v0_4`.
 #[macro_export]
 macro_rules! test_releases_since {
     ($first:ident, $test:ident) => {
@@ -78,6 +81,10 @@ macro_rules! test_releases_since {
     };
     (@since V0_3, $test:ident) => {
         $crate::test_releases_since!(@one V0_3, v0_3, $test);
+        $crate::test_releases_since!(@since V0_4, $test);
+    };
+    (@since V0_4, $test:ident) => {
+        $crate::test_releases_since!(@one V0_4, v0_4, $test);
     };
     (@one $release:ident, $name:ident, $test:ident) => {
         #[test]

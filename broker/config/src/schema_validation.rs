@@ -126,7 +126,7 @@ mod tests {
     #[test]
     fn validation_is_turned_on_only_with_the_registry_and_in_an_upgraded_cluster() {
         let image = Cluster::of(1).image();
-        assert_eq!(image.cluster_version(), ClusterVersion::SELF_HEALING);
+        assert_eq!(image.cluster_version(), ClusterVersion::NEWEST);
         let (none, on) = (overrides(&[]), overrides(&[(VALUES, "TRUE")]));
         assert_eq!(check_topic(&layers(true, &image), "t", &none, &on), Ok(()));
         let without = layers(false, &image);

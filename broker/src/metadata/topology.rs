@@ -30,8 +30,10 @@ impl ClusterVersion {
     pub const INTEGRITY: Self = Self(5);
     /// Adds what a cluster needs to look after itself. [`super::Capability`] has the list.
     pub const SELF_HEALING: Self = Self(6);
+    /// Adds the defaults with which nothing is lost. [`super::Capability`] has the list.
+    pub const SAFE_DEFAULTS: Self = Self(7);
     /// The newest version that this software understands.
-    pub const NEWEST: Self = Self::SELF_HEALING;
+    pub const NEWEST: Self = Self::SAFE_DEFAULTS;
 
     /// The version with this number. `None` for 0, which is not a version.
     pub fn new(number: u32) -> Option<Self> {

@@ -175,7 +175,7 @@ fn the_only_replica_waits_for_its_directory_and_is_never_replaced_silently() {
     node.stop();
     let identity = std::fs::read_to_string(dirs[0].join("node.json")).unwrap();
     assert!(
-        identity.contains("\"format_version\": 6"),
+        identity.contains("\"format_version\": 7"),
         "older releases refuse it"
     );
     std::fs::rename(&dirs[1], &away).unwrap();

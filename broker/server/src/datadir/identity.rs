@@ -22,7 +22,7 @@ const FURTHER_DIR_FORMAT: u32 = 4;
 pub(super) const COPIES_FORMAT: u32 = 5;
 /// The newest format that this binary can read. A directory has the format with the number of its
 /// cluster's version: 2 may have transactions in its logs, 3 ACLs and credentials in its metadata.
-pub const FORMAT_VERSION: u32 = 6;
+pub const FORMAT_VERSION: u32 = 7;
 
 pub(super) const IDENTITY_FILE: &str = "node.json";
 

@@ -111,10 +111,10 @@ fn a_newer_format_is_refused_whatever_else_it_holds() {
         &disk,
         path(),
         IDENTITY_FILE,
-        br#"{"format_version": 7, "anything": []}"#,
+        br#"{"format_version": 8, "anything": []}"#,
     )
     .expect("no faults");
-    let text = "the data directory /srv/data has format 7, written by a newer version; this one reads up to 6";
+    let text = "the data directory /srv/data has format 8, written by a newer version; this one reads up to 7";
     assert_eq!(refusal(open(&disk)), text);
 }
 

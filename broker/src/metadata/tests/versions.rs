@@ -14,39 +14,39 @@ fn the_cluster_version_goes_up_only_as_far_as_every_node_understands() {
     let mut cluster = Cluster::of(1);
     let version = |number| ClusterVersion::new(number).expect("not 0");
     let newer = Node {
-        newest_version: version(7),
+        newest_version: version(8),
         ..node(0)
     };
     cluster.register(newer.clone(), false);
-    cluster.done(Command::SetClusterVersion(version(7)));
+    cluster.done(Command::SetClusterVersion(version(8)));
     let refused = |cluster: &mut Cluster, number| {
         cluster
             .apply(Command::SetClusterVersion(version(number)))
             .refused()
     };
     assert_eq!(
-        refused(&mut cluster, 8),
+        refused(&mut cluster, 9),
         Some(Refused::UnsupportedClusterVersion)
     );
     assert_eq!(
-        refused(&mut cluster, 6),
+        refused(&mut cluster, 7),
         Some(Refused::UnsupportedClusterVersion),
         "it never goes back"
     );
     let older = cluster.register(
         Node {
-            newest_version: version(6),
+            newest_version: version(7),
             ..node(1)
         },
         false,
     );
     assert_eq!(older.refused(), Some(Refused::UnsupportedClusterVersion));
-    assert_eq!(cluster.image().cluster_version(), version(7));
+    assert_eq!(cluster.image().cluster_version(), version(8));
 
     let error = snapshot::decode(snapshot::encode(&cluster.image()).into()).expect_err("too new");
     assert_eq!(
         error.to_string(),
-        "the cluster has version 7, and this release supports up to 6: run a newer release"
+        "the cluster has version 8, and this release supports up to 7: run a newer release"
     );
 }
 

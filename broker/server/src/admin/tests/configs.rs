@@ -218,10 +218,10 @@ async fn a_refused_cluster_version_names_the_nodes_that_may_not_know_it() {
         };
         cluster.service().set_cluster_version(Request::new(request))
     };
-    raise(6).await.expect("it has this version");
+    raise(7).await.expect("it has this version");
     assert_eq!(
         raise(9).await.expect_err("no node knows it").message(),
-        "raise the cluster's version to 9: node 0 supports up to 6, node 1 supports up to 6, node 5 has not \
+        "raise the cluster's version to 9: node 0 supports up to 7, node 1 supports up to 7, node 5 has not \
          finished joining; run the new release on each, or remove it; see: chronik cluster nodes"
     );
 }
