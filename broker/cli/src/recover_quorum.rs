@@ -32,7 +32,7 @@ pub(super) struct RecoverQuorumArgs {
     /// Show what may be lost, and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask for confirmation; required if standard input is not a terminal
+    /// State that the lost nodes are wiped or can't be reached by any client, instead of being asked; required if standard input is not a terminal
     #[arg(short, long)]
     yes: bool,
 }
@@ -143,7 +143,11 @@ impl PlanReport {
                 .to_owned(),
             "and records that were written without the survivors. The data directories of the lost nodes can"
                 .to_owned(),
-            "never be used in this cluster again.".to_owned(),
+            "never be used in this cluster again. Lost voters that came back together, out of this node's reach,"
+                .to_owned(),
+            "would acknowledge records that this cluster never gets. Writes with acks=all wait until partitions"
+                .to_owned(),
+            "have min.insync.replicas copies again.".to_owned(),
         ];
         if self.takes_over_object_store {
             lines.push("The cluster begins a new timeline in its object store.".to_owned());
@@ -198,7 +202,9 @@ pub(super) fn run(args: RecoverQuorumArgs, global: &GlobalArgs) -> Result<(), Fa
         None => format!("node {node} is the only voter already: nothing was changed"),
         Some(_) if args.dry_run => "dry run: nothing was changed".to_owned(),
         Some(plan) => {
-            let action = format!("make node {node} the only voter");
+            let action = format!(
+                "confirm that the lost nodes are wiped or can't be reached by any client, and make node {node} the only voter"
+            );
             if !args.yes && !confirm(&std::mem::take(&mut details), &action)? {
                 return Err(Failure::Failed("nothing was changed".to_owned()));
             }

@@ -84,8 +84,8 @@ settings! {
             "Number of samples of `controller_mutation_rate` that a client may use at once.";
         controller_quota_window_size_seconds: i32 = Int "controller.quota.window.size.seconds", Some("1"), AtLeast(1), ReadOnly,
             "Length of a sample of `controller_mutation_rate`, in seconds.";
-        default_replication_factor: i32 = Int "default.replication.factor", Some("1"), Any, ReadOnly,
-            "Replication factor of topics that are created automatically or without a replication factor.";
+        default_replication_factor: i32 = Int "default.replication.factor", Some("3"), Any, ReadOnly,
+            "Replication factor of topics that are created automatically or without a replication factor. Unless it is set, a smaller cluster gives them a replica on each node, and the others when nodes join.";
         delete_topic_enable: bool = Boolean "delete.topic.enable", Some("true"), Any, ReadOnly,
             "Whether topics can be deleted.";
         errors_deadletterqueue_auto_create_topics_enable: bool = Boolean "errors.deadletterqueue.auto.create.topics.enable", Some("false"), Any, ClusterWide,
@@ -274,8 +274,8 @@ settings! {
             "Maximum number of partitions in one DescribeTopicPartitions response.";
         message_max_bytes: i32 = Int "message.max.bytes", Some("1048588"), AtLeast(0), ClusterWide,
             "Maximum size of a record batch, in bytes. Default of `max.message.bytes`.";
-        min_insync_replicas: i32 = Int "min.insync.replicas", Some("1"), AtLeast(1), ClusterWide,
-            "Minimum number of in-sync replicas for a write with acks=all.";
+        min_insync_replicas: i32 = Int "min.insync.replicas", Some("2"), AtLeast(1), ClusterWide,
+            "Minimum number of in-sync replicas for a write with acks=all. Unless it is set, it is 1 with fewer than three replicas.";
         node_id: Option<i32> = Int "node.id", None, AtLeast(0), ReadOnly,
             "Id of this broker. The same as `node_id`.";
         num_io_threads: i32 = Int "num.io.threads", Some("8"), AtLeast(1), ClusterWide,

@@ -10,7 +10,12 @@ use super::{
     group_definition, group_synonym, topic_definition, usable_segment_bytes,
 };
 use chronik_base::ids::NodeId;
-use chronik_core::metadata::{ClusterVersion, ConfigResource, Image};
+use chronik_core::metadata::{
+    Capability, ClusterVersion, ConfigResource, DEFAULT_REPLICAS, Image, MIN_INSYNC_REPLICAS,
+    MinInsync,
+};
+
+const DEFAULT_REPLICATION_FACTOR: &str = "default.replication.factor";
 
 /// The layer that a value comes from, as in Kafka's `ConfigSource`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,6 +65,9 @@ pub struct ConfigLayers {
     has_store: bool,
     /// `None` without an image.
     cluster_version: Option<ClusterVersion>,
+    /// The number of replicas of the topic in question, or else of one that is created without settings.
+    /// `None` without an image.
+    replicas: Option<usize>,
 }
 
 impl ConfigLayers {
@@ -98,13 +106,49 @@ impl ConfigLayers {
                 .map(|(name, value)| (name.to_owned(), value.to_owned()))
                 .collect()
         };
-        Self {
+        let mut layers = Self {
             cluster_version: Some(image.cluster_version()),
+            replicas: Some(image.default_replicas()),
             ..self.with_dynamic(
                 configs(&ConfigResource::Broker(node)),
                 configs(&ConfigResource::BrokerDefault),
             )
+        };
+        // It applies only once the node has stored it for the cluster.
+        if !layers.dynamic_default.contains_key(MIN_INSYNC_REPLICAS) {
+            layers.static_config.remove(MIN_INSYNC_REPLICAS);
         }
+        layers
+    }
+
+    /// Returns these layers for a topic with so many replicas, on which the default of its minimum ISR depends.
+    #[must_use]
+    pub fn with_replicas(&self, replicas: usize) -> Self {
+        Self {
+            replicas: Some(replicas),
+            ..self.clone()
+        }
+    }
+
+    /// The default of a setting, which is lower than that in the table if there are too few replicas for it.
+    fn default_of(&self, definition: &ConfigDefinition) -> Option<&'static str> {
+        let replicas = self.replicas.unwrap_or(DEFAULT_REPLICAS);
+        let has_default_minimum = || {
+            let version = self.cluster_version;
+            version.is_none_or(|it| it.supports(Capability::DefaultReplication))
+        };
+        let number = match definition.name {
+            DEFAULT_REPLICATION_FACTOR => replicas.clamp(1, DEFAULT_REPLICAS),
+            MIN_INSYNC_REPLICAS if has_default_minimum() => MinInsync::Default.value(replicas),
+            MIN_INSYNC_REPLICAS => 1,
+            _ => return definition.default,
+        };
+        Some(["1", "2", "3"][number - 1])
+    }
+
+    /// Whether new topics get as many replicas as the cluster has nodes, up to three.
+    pub fn has_default_replicas(&self) -> bool {
+        !self.is_set(DEFAULT_REPLICATION_FACTOR)
     }
 
     /// Returns these layers with other dynamic settings.
@@ -181,7 +225,14 @@ impl ConfigLayers {
     pub fn value(&self, definition: &ConfigDefinition) -> Option<ConfigValue> {
         self.set_values(definition.name)
             .find_map(|(_, text)| definition.parse(text).ok())
-            .or_else(|| definition.default_value())
+            .or_else(|| {
+                let default = self.default_of(definition);
+                ConfigDefinition {
+                    default,
+                    ..*definition
+                }
+                .default_value()
+            })
     }
 
     /// Returns all effective settings of the broker.
@@ -198,7 +249,7 @@ impl ConfigLayers {
             names_by_unit(definition).iter().filter_map(move |name| {
                 let synonym = dynamic_broker_definition(name)?;
                 let value = match source {
-                    ConfigSource::Default => synonym.default,
+                    ConfigSource::Default => self.default_of(synonym),
                     _ => self
                         .set_values(name)
                         .find(|(layer, _)| *layer == source)

@@ -206,6 +206,9 @@ mod tests {
             Some("socket.receive.buffer.bytes" | "socket.send.buffer.bytes") => {
                 line.replace("102400", "-1")
             }
+            // With Kafka's defaults, one lost disk takes acknowledged records.
+            Some("default.replication.factor") => line.replace("\t1\t", "\t3\t"),
+            Some("min.insync.replicas") => line.replace("\t1\t", "\t2\t"),
             // With Kafka's default, some clients wait longer when many connect at once.
             Some("socket.listen.backlog.size") => line.replace("\t50\t", "\t1024\t"),
             _ => line.to_owned(),

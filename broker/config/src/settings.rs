@@ -7,7 +7,7 @@ use std::sync::Arc;
 use chronik_base::ids::NodeId;
 use chronik_core::log::{LogConfig, LogManagerOptions};
 use chronik_core::metadata::topic_names::SCHEMAS_TOPIC;
-use chronik_core::metadata::{ConfigResource, Image};
+use chronik_core::metadata::{ConfigResource, Image, MinInsync};
 use chronik_core::stream::TopicSettings;
 use parking_lot::Mutex;
 
@@ -36,7 +36,7 @@ struct CachedSettings {
 
 struct CachedTopicSettings {
     log_config: Arc<LogConfig>,
-    min_insync_replicas: usize,
+    min_insync_replicas: MinInsync,
 }
 
 impl Settings {
@@ -103,7 +103,12 @@ impl Settings {
 
     /// Returns the effective settings of a topic.
     pub fn topic(&self, image: &Image, topic: &str) -> TopicConfig {
-        topic_config(&self.layers(image), image, topic)
+        let mut config = topic_config(&self.layers(image), image, topic);
+        if let Some(topic) = image.topic(topic) {
+            let minimum = image.min_insync_replicas(&topic.name);
+            config.min_insync_replicas = minimum.value(topic.replication_factor()) as i32;
+        }
+        config
     }
 
     /// Returns the effective settings of a group.
@@ -162,7 +167,7 @@ impl Settings {
             }
             let settings = CachedTopicSettings {
                 log_config: Arc::new(log_config),
-                min_insync_replicas: config.min_insync_replicas.max(1) as usize,
+                min_insync_replicas: image.min_insync_replicas(&topic.into()),
             };
             let result = read(&settings);
             // Callers may ask for any name, so the cache only holds topics that exist.
@@ -186,7 +191,7 @@ impl TopicSettings for Settings {
         self.with_cached_topic(image, topic, |settings| Arc::clone(&settings.log_config))
     }
 
-    fn min_insync_replicas(&self, image: &Image, topic: &str) -> usize {
+    fn min_insync_replicas(&self, image: &Image, topic: &str) -> MinInsync {
         self.with_cached_topic(image, topic, |settings| settings.min_insync_replicas)
     }
 }

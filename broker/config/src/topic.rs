@@ -63,8 +63,8 @@ settings! {
             "Minimum ratio of uncompacted bytes to all bytes before the log is compacted.";
         min_compaction_lag_ms: i64 = Long "min.compaction.lag.ms", Some("0"), AtLeast(0), ClusterWide,
             "Minimum time for which a record stays uncompacted, in ms.";
-        min_insync_replicas: i32 = Int "min.insync.replicas", Some("1"), AtLeast(1), ClusterWide,
-            "Minimum number of in-sync replicas for a write with acks=all.";
+        min_insync_replicas: i32 = Int "min.insync.replicas", Some("2"), AtLeast(1), ClusterWide,
+            "Minimum number of in-sync replicas for a write with acks=all. Unless it is set, it is 1 with fewer than three replicas.";
         remote_log_copy_disable: bool = Boolean "remote.log.copy.disable", Some("false"), Any, ClusterWide,
             "Stops the uploads of a tiered topic, also those for backups. What is in the store stays readable.";
         remote_log_delete_on_disable: bool = Boolean "remote.log.delete.on.disable", Some("false"), Any, ClusterWide,

@@ -19,6 +19,7 @@ use tokio::sync::watch;
 use crate::audit_log::AuditLog;
 use crate::common::fenced_brokers::FencedBrokers;
 use crate::common::fetch_session::FetchSessionCache;
+use crate::common::missed_records::ResettingSessions;
 use crate::common::offload::OffloadPools;
 use crate::diagnostics::Diagnostics;
 use crate::forwarding::ProduceForwarder;
@@ -72,6 +73,8 @@ pub struct Broker {
     pub response_memory: ResponseMemory,
     /// The fenced brokers that Metadata still lists for some clients.
     pub fenced_brokers: FencedBrokers,
+    /// The consumers that are about to reset their positions.
+    pub resetting_sessions: ResettingSessions,
     /// Applies client quotas.
     pub throttler: Arc<Throttler>,
     /// The node's clock.

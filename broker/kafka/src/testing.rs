@@ -123,6 +123,7 @@ impl TestBroker {
             offload: OffloadPools::new(&sizes),
             response_memory: ResponseMemory::new(sizes.response_bytes),
             fenced_brokers: FencedBrokers::probing_as(ProbeResult::Refused),
+            resetting_sessions: Default::default(),
             throttler,
             clock,
         };

@@ -146,6 +146,12 @@ impl LogConfig {
         }
     }
 
+    /// How long a record may stay, because only whole segments are deleted. `None` if there is no limit.
+    pub fn longest_lifetime_ms(&self) -> Option<i64> {
+        let retention_ms = self.retention_ms.filter(|_| self.cleanup_policy.delete)?;
+        Some(self.max_segment_ms().saturating_add_unsigned(retention_ms))
+    }
+
     /// The size limit of a produced batch's records after decompression. It grows with
     /// `max.message.bytes`, so that a topic for large batches needs no other setting.
     pub fn decompressed_size_limit(&self) -> usize {

@@ -61,6 +61,11 @@ pub enum Capability {
     SchemaValidation,
     /// All nodes enforce the rules for topics, and the protection against deletion.
     TopicRules,
+
+    /// `min.insync.replicas` may be unset, and topics get their default replicas when nodes join.
+    DefaultReplication,
+    /// A topic that is created again or restored begins above the leader epochs that clients may know.
+    FirstEpochs,
 }
 
 impl Capability {
@@ -95,6 +100,7 @@ impl Capability {
             | Self::ReservedSchemaIds
             | Self::SchemaValidation
             | Self::TopicRules => ClusterVersion::SELF_HEALING,
+            Self::DefaultReplication | Self::FirstEpochs => ClusterVersion::SAFE_DEFAULTS,
         }
     }
 }

@@ -204,6 +204,8 @@ pub enum Command {
         as_of: Option<u64>,
     },
     CreateTopic(NewTopic),
+    /// Creates a topic that gets replicas on the nodes that join, until it has the default number.
+    CreateNarrowTopic(NewTopic),
     /// Deletes a topic and its settings.
     DeleteTopic(TopicId),
     /// Adds partitions to a topic.
@@ -382,6 +384,7 @@ impl Command {
             | Self::Rebuild(_)
             | Self::DegradeNode { .. }
             | Self::EndDegradation { .. } => ClusterVersion::SELF_HEALING,
+            Self::CreateNarrowTopic(_) => ClusterVersion::SAFE_DEFAULTS,
             Self::UpdateFeatures(_) => ClusterVersion::COORDINATORS,
             Self::CommitRemoteLogs(commits) if commits.iter().any(RemoteCommit::names_pack) => {
                 ClusterVersion::INTEGRITY

@@ -20,6 +20,7 @@ use super::degradation::Degradation;
 use super::election::Candidate;
 use super::endpoints::ListenerEndpoints;
 use super::features::Feature;
+use super::first_epochs::DeletedName;
 use super::membership::{Member, TargetRole, VotingRole};
 use super::mirror::Mirrors;
 use super::quorum_recovery::QuorumRecovery;
@@ -35,9 +36,6 @@ use super::topology::{
 
 /// The dynamic settings of one resource, by name.
 pub(super) type Settings = Arc<BTreeMap<String, String>>;
-
-/// The setting for how many in-sync replicas acks=all needs.
-pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 /// How many deleted topics are remembered, for nodes that were down when the topics were deleted.
 /// They take 180 KB of a snapshot.
@@ -63,6 +61,11 @@ pub struct Image {
     pub(super) topics_by_name: OrdMap<Arc<str>, Arc<Topic>>,
     /// The last `MAX_DELETED_TOPICS` deleted topics, oldest first.
     pub(super) deleted_topics: Vector<TopicId>,
+    /// As many names of deleted topics.
+    pub(super) deleted_names: OrdMap<Arc<str>, DeletedName>,
+    /// The topics that got fewer replicas than they should have, with that number. Nodes that register
+    /// later get the missing replicas.
+    pub(super) narrow_topics: OrdMap<TopicId, u32>,
     pub(super) configs: OrdMap<ConfigResource, Settings>,
     pub(super) next_producer_id: ProducerId,
     pub(super) highest_schema_id: i32,
@@ -128,6 +131,8 @@ impl Image {
             topics_by_id: OrdMap::new(),
             topics_by_name: OrdMap::new(),
             deleted_topics: Vector::new(),
+            deleted_names: OrdMap::new(),
+            narrow_topics: OrdMap::new(),
             configs: OrdMap::new(),
             next_producer_id: ProducerId::FIRST,
             highest_schema_id: 0,
@@ -324,22 +329,6 @@ impl Image {
             is_degraded: self.is_degraded(id),
             awaits_addresses: self.awaits_addresses(id),
         })
-    }
-
-    /// A topic's `min.insync.replicas`: the topic's dynamic setting, or else the dynamic default of
-    /// the brokers, or else 1. The partition's leader must use the same value.
-    pub fn min_insync_replicas(&self, topic: &Arc<str>) -> usize {
-        let resource = ConfigResource::Topic(Arc::clone(topic));
-        self.min_insync_replicas_with(self.config(&resource, MIN_INSYNC_REPLICAS))
-    }
-
-    /// The same for a topic that has this value as its own setting.
-    pub(super) fn min_insync_replicas_with(&self, own: Option<&str>) -> usize {
-        let parse = |value: &str| value.trim().parse::<usize>().ok();
-        let default = || self.config(&ConfigResource::BrokerDefault, MIN_INSYNC_REPLICAS);
-        own.and_then(parse)
-            .or_else(|| default().and_then(parse))
-            .unwrap_or(1)
     }
 
     /// How many in-sync replicas acks=all needs for a partition.

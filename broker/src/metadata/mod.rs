@@ -52,6 +52,7 @@ mod election;
 pub mod endpoints;
 pub mod features;
 pub mod fill;
+mod first_epochs;
 pub mod heartbeat;
 pub mod image;
 pub mod membership;
@@ -67,6 +68,7 @@ pub mod rebalance;
 pub mod rebuild;
 pub mod remote;
 mod replica_limit;
+pub mod replication;
 pub mod replication_quota;
 pub mod restore;
 pub mod safety;
@@ -105,6 +107,7 @@ pub use remote::{
     LeaderRecovery, MAX_REMOTE_COMMITS, ManifestLocation, ObjectId, PackId, PackSlot, RemoteChange,
     RemoteCommit, RemoteLog,
 };
+pub use replication::{DEFAULT_REPLICAS, MIN_INSYNC_REPLICAS, MinInsync};
 pub use restore::RestoreCommand;
 pub use safety::{QuorumSafety, StopSafety, is_safe_to_stop, leaders_left};
 pub use state::State;

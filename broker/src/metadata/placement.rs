@@ -11,7 +11,8 @@ use chronik_base::ids::NodeId;
 
 use super::degradation::MIN_COPIES;
 use super::heartbeat::FullDisks;
-use super::image::{Image, MIN_INSYNC_REPLICAS};
+use super::image::Image;
+use super::replication::MIN_INSYNC_REPLICAS;
 use super::spread::{Fit, Racks, Standing};
 use super::topology::Node;
 
@@ -45,7 +46,7 @@ pub struct Replication {
 impl Replication {
     /// For a topic whose settings are in the image.
     pub fn of_topic(image: &Image, topic: &Arc<str>, factor: usize) -> Self {
-        let min_insync = image.min_insync_replicas(topic);
+        let min_insync = image.min_insync_replicas(topic).value(factor);
         Self { factor, min_insync }
     }
 
@@ -57,6 +58,7 @@ impl Replication {
     ) -> Self {
         let own = settings.find(|(name, _)| *name == MIN_INSYNC_REPLICAS);
         let min_insync = image.min_insync_replicas_with(own.map(|(_, value)| value));
+        let min_insync = min_insync.value(factor);
         Self { factor, min_insync }
     }
 

@@ -13,6 +13,7 @@ use chronik_base::ids::{LeaderEpoch, NodeId, ProducerId, TopicId, TopicPartition
 use imbl::{OrdMap, OrdSet};
 use uuid::Uuid;
 
+use super::capability::Capability;
 use super::command::NewTopic;
 use super::image::Image;
 use super::remote::{LeaderRecovery, RemoteLog};
@@ -92,9 +93,6 @@ pub(super) struct Restore {
     /// How many nodes the source had. The new cluster is likely to get as many.
     pub source_nodes: u32,
     pub unplaced: OrdMap<TopicId, UnplacedTopic>,
-    /// The topics that got fewer replicas than they had, with their replication factors. Nodes that
-    /// register later get the missing replicas.
-    pub narrowed: OrdMap<TopicId, u32>,
     pub origins: OrdMap<TopicPartition, Origin>,
     /// See [`RestoreCommand::SkipLost`].
     pub skips_lost: OrdSet<TopicId>,
@@ -168,12 +166,16 @@ impl Image {
         image.configs = configs
             .map(|(resource, settings)| (resource.clone(), Arc::clone(settings)))
             .collect();
+        if !self.supports(Capability::DefaultReplication) {
+            image.forget_implied_minimum();
+        }
         let next_producer_id = PRODUCER_ID_JUMP
             .checked_mul(i64::from(target.timelines_since))
             .and_then(|jump| self.next_producer_id.get().checked_add(jump));
         image.next_producer_id = ProducerId::new(next_producer_id.ok_or(EpochsExhausted)?);
         image.highest_schema_id = self.highest_schema_id;
         image.deleted_topics.clone_from(&self.deleted_topics);
+        image.deleted_names.clone_from(&self.deleted_names);
         image.feature_levels.clone_from(&self.feature_levels);
         image.acls = Arc::clone(&self.acls);
         image.scram_users.clone_from(&self.scram_users);

@@ -8,6 +8,7 @@ use chronik_base::ids::{NodeId, TopicPartition};
 use super::election;
 use super::image::Image;
 use super::membership::{TargetRole, VotingRole};
+use super::replication::MinInsync;
 use super::topology::{Node, PartitionRegistration, Topic};
 
 /// The effect of a stop on the quorum of the Raft group.
@@ -54,7 +55,7 @@ enum PartitionSafety {
 
 fn partition_without(
     image: &Image,
-    min_insync: usize,
+    min_insync: MinInsync,
     partition: &PartitionRegistration,
     node: NodeId,
 ) -> PartitionSafety {

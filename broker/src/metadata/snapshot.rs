@@ -21,6 +21,7 @@ use super::codec::{
     feature_level_to, node_from, node_to, replicas_from, replicas_to, resource_from, resource_to,
     setting_to, settings_from, topic_id_from, topic_id_to, version_from,
 };
+use super::first_epochs::DeletedName;
 use super::image::Image;
 use super::membership::{Member, TargetRole};
 use super::proto;
@@ -68,6 +69,13 @@ pub fn encode(image: &Image) -> Vec<u8> {
             .map(|topic| topic_to(topic))
             .collect(),
         deleted_topics: image.deleted_topics().map(topic_id_to).collect(),
+        deleted_names: (image.deleted_names.iter())
+            .map(|(name, it)| proto::DeletedName {
+                name: name.to_string(),
+                next_epoch: it.next_epoch.get(),
+                order: it.order,
+            })
+            .collect(),
         configs: configs.collect(),
         next_producer_id: image.next_producer_id.get(),
         highest_schema_id: image.highest_schema_id,
@@ -193,6 +201,13 @@ pub fn decode(bytes: Bytes) -> Result<Image, DecodeError> {
     }
     let deleted = snapshot.deleted_topics.iter().map(|id| topic_id_from(id));
     image.deleted_topics = deleted.collect::<Result<_, _>>()?;
+    for it in snapshot.deleted_names {
+        let deleted = DeletedName {
+            next_epoch: it.next_epoch.try_into()?,
+            order: it.order,
+        };
+        image.deleted_names.insert(it.name.into(), deleted);
+    }
     for configs in snapshot.configs {
         let resource = resource_from(configs.resource.ok_or(DecodeError::Missing("resource"))?)?;
         image
@@ -288,6 +303,7 @@ fn topic_to(topic: &Topic) -> proto::Topic {
     proto::Topic {
         id: topic_id_to(topic.id),
         name: topic.name.to_string(),
+        first_epoch: topic.first_epoch.get(),
         partitions: topic
             .partitions
             .iter()
@@ -300,6 +316,7 @@ fn topic_from(message: proto::Topic) -> Result<Topic, DecodeError> {
     Ok(Topic {
         id: topic_id_from(&message.id)?,
         name: message.name.into(),
+        first_epoch: message.first_epoch.try_into()?,
         partitions: message
             .partitions
             .iter()

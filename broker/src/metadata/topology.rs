@@ -12,6 +12,7 @@ use super::damage::DamagedReplica;
 use super::mirror::MirrorMarks;
 use super::partitions::Partitions;
 use super::remote::LeaderRecovery;
+use super::replication::MinInsync;
 
 /// The version of the formats that nodes use between each other and in the metadata log. An
 /// operator raises it once every node runs software that understands it.
@@ -219,18 +220,27 @@ impl PartitionRegistration {
             .copied()
     }
 
-    /// How many in-sync replicas acks=all needs if `min.insync.replicas` is `min_insync`. This is
-    /// never more than the number of replicas. During a reassignment, the smaller of the old and
-    /// the new replica sets counts, so that replicas that are still catching up neither delay
-    /// acknowledgements nor weaken them.
-    pub fn minimum_isr(&self, min_insync: usize) -> usize {
+    /// How many in-sync replicas it takes to commit a record. During a reassignment, the smaller of
+    /// the old and the new replica sets counts, so that replicas that are still catching up neither
+    /// delay acknowledgements nor weaken them.
+    pub fn minimum_isr(&self, min_insync: MinInsync) -> usize {
         let replicas = self
             .reassignment
             .as_ref()
             .map_or(self.replicas.len(), |moving| {
                 moving.original.len().min(moving.target.len())
             });
-        min_insync.min(replicas).max(1)
+        min_insync.of(replicas)
+    }
+
+    /// How many in-sync replicas a client's write with acks=all needs. That is more than
+    /// [`Self::minimum_isr`] only after a quorum recovery: the survivors commit what they have, and end
+    /// transactions, but take no new records with fewer copies than the topic asks for.
+    pub fn minimum_for_clients(&self, min_insync: MinInsync) -> usize {
+        match &self.reassignment {
+            Some(moving) if moving.is_refill => min_insync.of(moving.target.len()),
+            _ => self.minimum_isr(min_insync),
+        }
     }
 
     /// The partition's replicas, or the target replicas if a reassignment is in progress.
@@ -246,9 +256,17 @@ pub struct Topic {
     pub id: TopicId,
     pub name: Arc<str>,
     pub partitions: Partitions,
+    /// The leader epoch in which its partitions begin. Earlier ones are those of a deleted topic with
+    /// this name, or from before a restore.
+    pub first_epoch: LeaderEpoch,
 }
 
 impl Topic {
+    /// The number of replicas that its first partition has, or is going to have.
+    pub fn replication_factor(&self) -> usize {
+        self.partitions.first().map_or(0, |it| it.target().len())
+    }
+
     /// The partitions with their ids.
     pub fn indexed(&self) -> impl Iterator<Item = (TopicPartition, &Arc<PartitionRegistration>)> {
         let partitions = self.partitions.iter().enumerate();

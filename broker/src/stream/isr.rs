@@ -30,6 +30,8 @@ pub(super) struct Isr {
     replicas: SmallVec<Replica, 3>,
     /// The smallest ISR that may commit records (`PartitionRegistration::minimum_isr`).
     minimum: usize,
+    /// `PartitionRegistration::minimum_for_clients`.
+    minimum_for_clients: usize,
     /// A follower outside the ISR for which the high watermark waits, so that it can reach it and join.
     awaited: Option<NodeId>,
 }
@@ -40,6 +42,7 @@ impl Isr {
         let mut new = Self {
             replicas: SmallVec::new(),
             minimum,
+            minimum_for_clients: 0,
             awaited: None,
         };
         new.commit(replicas, isr);
@@ -89,6 +92,10 @@ impl Isr {
 
     pub(super) fn set_minimum(&mut self, minimum: usize) {
         self.minimum = minimum;
+    }
+
+    pub(super) fn set_minimum_for_clients(&mut self, minimum: usize) {
+        self.minimum_for_clients = minimum;
     }
 
     /// Notes how far a replica, or the leader itself, has flushed. The offset never goes back.
@@ -160,13 +167,18 @@ impl Isr {
         self.replica(node).is_some_and(|replica| replica.is_joining)
     }
 
-    /// Whether the committed ISR is large enough for acks=all.
+    /// Whether the committed ISR is large enough to commit records.
     pub(super) fn has_minimum(&self) -> bool {
-        self.replicas
-            .iter()
-            .filter(|replica| replica.is_member)
-            .count()
-            >= self.minimum
+        self.member_count() >= self.minimum
+    }
+
+    /// Whether it is also large enough for a client's write with acks=all.
+    pub(super) fn has_minimum_for_clients(&self) -> bool {
+        self.member_count() >= self.minimum.max(self.minimum_for_clients)
+    }
+
+    fn member_count(&self) -> usize {
+        self.replicas.iter().filter(|it| it.is_member).count()
     }
 
     /// Whether only one replica counts for the high watermark.

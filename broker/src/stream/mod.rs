@@ -55,7 +55,7 @@ pub use waiters::{AckWaiter, DataWaiter};
 
 use crate::log::LogConfig;
 pub use crate::log::{MirrorAppend, MirrorStop};
-use crate::metadata::Image;
+use crate::metadata::{Image, MinInsync};
 
 /// Follows the leaderships of this node, in their order. Implemented by coordinators.
 pub trait LeadershipListener: Send + Sync {
@@ -71,5 +71,5 @@ pub trait TopicSettings: Send + Sync {
     /// The settings of the topic's logs.
     fn log_config(&self, image: &Image, topic: &str) -> Arc<LogConfig>;
     /// `min.insync.replicas`.
-    fn min_insync_replicas(&self, image: &Image, topic: &str) -> usize;
+    fn min_insync_replicas(&self, image: &Image, topic: &str) -> MinInsync;
 }

@@ -26,8 +26,8 @@ use crate::log::{
 };
 use crate::metadata::testing::InMemoryMetadata;
 use crate::metadata::{
-    Command, ConfigResource, Image, MetadataPlane, NewTopic, PartitionRegistration, Proposal,
-    ProposeError,
+    Command, ConfigResource, Image, MetadataPlane, MinInsync, NewTopic, PartitionRegistration,
+    Proposal, ProposeError,
 };
 use crate::wal::{Admission, Durability, GroupCommitWal, Stepper, WalOptions};
 
@@ -45,12 +45,12 @@ impl TopicSettings for FixedSettings {
         Arc::clone(&self.log.lock())
     }
 
-    fn min_insync_replicas(&self, image: &Image, topic: &str) -> usize {
+    fn min_insync_replicas(&self, image: &Image, topic: &str) -> MinInsync {
         let own = image.config(&ConfigResource::Topic(topic.into()), "min.insync.replicas");
-        own.map_or_else(
+        MinInsync::Set(own.map_or_else(
             || self.min_insync.load(Ordering::Relaxed),
             |own| own.parse().expect("a number"),
-        )
+        ))
     }
 }
 
@@ -417,12 +417,12 @@ pub fn lead(partition: &Partition, registration: &PartitionRegistration) {
 
 /// Like `lead`, with another `min.insync.replicas` than 1.
 pub fn lead_with(partition: &Partition, registration: &PartitionRegistration, min_insync: usize) {
-    partition.register(registration, None, true, min_insync);
+    partition.register(registration, None, true, MinInsync::Set(min_insync));
 }
 
 /// Makes another node the leader by a registration that the metadata plane does not have.
 pub fn follow(partition: &Partition, registration: &PartitionRegistration) {
-    partition.register(registration, None, false, 1);
+    partition.register(registration, None, false, MinInsync::Set(1));
 }
 
 /// A metadata plane of which the first replies are lost.

@@ -13,9 +13,10 @@ use chronik_tests::{
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer as _};
 use serde_json::json;
 
+use crate::default_replication::assert_too_few_replicas;
+
 const TOPIC: &str = "t";
 const SETTINGS: &[(&str, &str)] = &[
-    ("min.insync.replicas", "2"),
     ("offsets.topic.num.partitions", "2"),
     ("transaction.state.log.num.partitions", "2"),
     ("chronik.backup.interval.ms", "500"),
@@ -24,6 +25,12 @@ const SETTINGS: &[(&str, &str)] = &[
 fn recover_quorum(node: &Node, flags: &[&str]) -> CommandOutput {
     let dir = node.data_dir().to_str().unwrap();
     run_chronik(&[&["recover-quorum", dir], flags].concat())
+}
+
+/// Lets the survivor take writes before the replacements are there.
+fn accept_one_copy(node: &Node) {
+    node.run(&["topic", "config", TOPIC, "--set", "min.insync.replicas=1"])
+        .expect_success();
 }
 
 fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
@@ -149,6 +156,8 @@ fn the_survivor_of_three_serves_all_its_records_and_the_cluster_grows_again() {
 
     cluster[2].start();
     assert_eq!(consume_in_group(&cluster[2]), "before\nuncommitted\n");
+    assert_too_few_replicas(&cluster[2], TOPIC);
+    accept_one_copy(&cluster[2]);
     commit_transaction(&create_transactional_producer(&cluster[2], "x"), "after");
     let all = "read\nbefore\nuncommitted\nafter\n";
     assert_eq!(cluster[2].consume_all(TOPIC), all);
@@ -240,6 +249,7 @@ fn lost_voters_run_on_their_own(binary: Option<&Path>) {
     cluster[2].change_binary(None);
     recover_quorum(&cluster[2], &["--yes"]).expect_success();
     cluster[2].start();
+    accept_one_copy(&cluster[2]);
     cluster[2].produce(TOPIC, "recovered\n");
     wait_until("a backup", || !store.keys("backups/000002").is_empty());
     cluster[2].stop();

@@ -22,6 +22,7 @@ mod damaged_metadata;
 mod damaged_replicas;
 mod data_dirs;
 mod dead_letters;
+mod default_replication;
 mod deletion;
 mod dev;
 mod disks;

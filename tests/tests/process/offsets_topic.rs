@@ -20,7 +20,7 @@ fn consume(node: &Node, count: &str) -> String {
 }
 
 #[test]
-fn consumer_groups_survive_the_first_node_of_a_cluster_that_has_grown() {
+fn topics_and_consumer_groups_survive_the_first_node_of_a_cluster_that_has_grown() {
     let settings = [("offsets.topic.num.partitions", "3")];
     let mut cluster = Cluster::start(1, &settings);
     cluster[0].produce("t", "a\nb\nc\n");
@@ -39,9 +39,7 @@ fn consumer_groups_survive_the_first_node_of_a_cluster_that_has_grown() {
     wait_until("three replicas of each partition", || {
         replica_counts(&cluster) == Some(vec![3; 3])
     });
-    cluster[0]
-        .run(&["topic", "reassign", "t", "--replication-factor", "3"])
-        .expect_success();
+    cluster.wait_for_partitions(0, "t", "three replicas", |it| it.in_sync.len() == 3);
     cluster[0].kill();
     assert_eq!(consume(&cluster[1], "2"), "b\nc\n");
 }

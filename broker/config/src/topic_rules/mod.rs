@@ -11,7 +11,7 @@ use chronik_core::metadata::deletion_protection::{
     DEFAULT_DELETION_PROTECTION, DELETION_PROTECTION,
 };
 use chronik_core::metadata::topic_names::is_internal;
-use chronik_core::metadata::{Capability, Image, NewTopic};
+use chronik_core::metadata::{Capability, Image, MinInsync, NewTopic};
 
 use super::check::ConfigOverrides;
 use super::{BrokerConfig, ConfigLayers, Settings, TopicConfig};
@@ -30,6 +30,8 @@ pub struct PolicyViolation(String);
 pub struct TopicRules<'a> {
     topic: &'a str,
     layers: Arc<ConfigLayers>,
+    /// The number of replicas that the topic has, and its minimum ISR. `None` if it does not exist.
+    replication: Option<(usize, MinInsync)>,
     /// `None` if the topic is exempt.
     rules: Option<Arc<BrokerConfig>>,
 }
@@ -44,6 +46,8 @@ impl Settings {
         TopicRules {
             topic,
             layers: self.layers(image),
+            replication: (image.topic(topic))
+                .map(|it| (it.replication_factor(), image.min_insync_replicas(&it.name))),
             rules: (!is_exempt).then_some(rules),
         }
     }
@@ -74,7 +78,7 @@ impl TopicRules<'_> {
         self.check(|found, rules| {
             found.partitions(rules, topic.assignment.len());
             found.replicas(rules, None, replicas.unwrap_or(0));
-            found.settings(rules, None, &self.config(&overrides));
+            found.settings(rules, None, &self.config(&overrides, replicas));
         })
     }
 
@@ -85,7 +89,13 @@ impl TopicRules<'_> {
 
     /// Checks a change of the number of a partition's replicas.
     pub fn check_replicas(&self, before: usize, after: usize) -> Result<(), PolicyViolation> {
-        self.check(|found, rules| found.replicas(rules, Some(before), after))
+        self.check(|found, rules| {
+            found.replicas(rules, Some(before), after);
+            if let Some((_, minimum)) = self.replication {
+                let before = Some(minimum.value(before) as i64);
+                found.minimum_isr(rules, before, minimum.value(after) as i64);
+            }
+        })
     }
 
     /// Checks a change of the settings that are set on the topic.
@@ -95,12 +105,15 @@ impl TopicRules<'_> {
         after: &ConfigOverrides,
     ) -> Result<(), PolicyViolation> {
         self.check(|found, rules| {
-            found.settings(rules, Some(&self.config(before)), &self.config(after));
+            let replicas = self.replication.map(|(replicas, _)| replicas);
+            let (before, after) = (self.config(before, replicas), self.config(after, replicas));
+            found.settings(rules, Some(&before), &after);
         })
     }
 
-    fn config(&self, overrides: &ConfigOverrides) -> TopicConfig {
-        self.layers
+    fn config(&self, overrides: &ConfigOverrides, replicas: Option<usize>) -> TopicConfig {
+        let layers = replicas.map(|it| self.layers.with_replicas(it));
+        (layers.as_ref().unwrap_or(&self.layers))
             .topic_config(|name| overrides.get(name).map(String::as_str))
     }
 
@@ -260,19 +273,24 @@ impl Violations {
         }
     }
 
+    fn minimum_isr(&mut self, rules: &BrokerConfig, before: Option<i64>, after: i64) {
+        let change = Change {
+            what: "min.insync.replicas",
+            before,
+            after,
+        };
+        let least = rules.chronik_topic_rules_min_insync_replicas;
+        self.at_least(change, "min.insync.replicas", least.map(i64::from));
+    }
+
     fn settings(
         &mut self,
         rules: &BrokerConfig,
         before: Option<&TopicConfig>,
         after: &TopicConfig,
     ) {
-        let change = Change {
-            what: "min.insync.replicas",
-            before: before.map(|it| it.min_insync_replicas.into()),
-            after: after.min_insync_replicas.into(),
-        };
-        let least = rules.chronik_topic_rules_min_insync_replicas;
-        self.at_least(change, "min.insync.replicas", least.map(i64::from));
+        let minimum = |it: &TopicConfig| i64::from(it.min_insync_replicas);
+        self.minimum_isr(rules, before.map(minimum), minimum(after));
         let (before, Some(after)) = (before.and_then(retention), retention(after)) else {
             return;
         };

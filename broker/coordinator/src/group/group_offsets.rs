@@ -2,12 +2,13 @@
 //! transactions (rule txn-offsets).
 
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::RangeBounds;
+use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_base::ids::ProducerId;
 use chronik_base::record::TransactionResult;
+use chronik_core::metadata::Image;
 
 use super::memory;
 use super::records::{CommittedOffset, OffsetKey};
@@ -45,32 +46,47 @@ impl GroupOffsets {
         self.committed.iter()
     }
 
-    /// All partitions that have a committed offset or a pending commit. The log may have a value
-    /// for each of them once the pending commits are written.
-    pub(crate) fn keys(&self) -> Vec<OffsetKey> {
-        self.keys_in(&(..))
-    }
-
-    /// Like [`Self::keys`], for one topic.
-    pub(crate) fn keys_of_topic(&self, topic: &Arc<str>) -> Vec<OffsetKey> {
+    /// The committed offsets of one topic.
+    pub(crate) fn of_topic(
+        &self,
+        topic: &Arc<str>,
+    ) -> impl Iterator<Item = (&OffsetKey, &CommittedOffset)> + use<'_> {
         let key = |partition| OffsetKey {
             topic: Arc::clone(topic),
             partition,
         };
-        self.keys_in(&(key(i32::MIN)..=key(i32::MAX)))
+        self.committed.range(key(i32::MIN)..=key(i32::MAX))
     }
 
-    fn keys_in(&self, range: &impl RangeBounds<OffsetKey>) -> Vec<OffsetKey> {
-        let range = (range.start_bound(), range.end_bound());
-        let committed = self.committed.range::<OffsetKey, _>(range).map(|it| it.0);
-        let pending = self.pending.range::<OffsetKey, _>(range).map(|it| it.0);
-        let transactional = self
-            .transactional
-            .range::<OffsetKey, _>(range)
-            .map(|it| it.0);
-        let mut keys: Vec<_> = committed
-            .chain(pending)
-            .chain(transactional)
+    /// The topics with committed offsets.
+    pub(crate) fn topics(&self) -> impl Iterator<Item = &Arc<str>> {
+        let first = self.committed.keys().next();
+        let keys = std::iter::successors(first, |key| {
+            let last = OffsetKey {
+                topic: Arc::clone(&key.topic),
+                partition: i32::MAX,
+            };
+            let later = (Bound::Excluded(last), Bound::Unbounded);
+            Some(self.committed.range(later).next()?.0)
+        });
+        keys.map(|key| &key.topic)
+    }
+
+    /// The committed offsets, without those of deleted topics.
+    pub(crate) fn of_existing_topics<'a>(
+        &'a self,
+        image: &'a Image,
+    ) -> impl Iterator<Item = (&'a OffsetKey, &'a CommittedOffset)> {
+        let exists = |id| image.topic_by_id(id).is_some();
+        (self.iter()).filter(move |(_, value)| value.topic_id.is_none_or(exists))
+    }
+
+    /// All partitions that have a committed offset or a pending commit. The log may have a value
+    /// for each of them once the pending commits are written.
+    pub(crate) fn keys(&self) -> Vec<OffsetKey> {
+        let mut keys: Vec<_> = (self.committed.keys())
+            .chain(self.pending.keys())
+            .chain(self.transactional.keys())
             .cloned()
             .collect();
         keys.sort();
@@ -281,9 +297,11 @@ mod tests {
                 prop_assert_eq!(offsets.is_unstable(&key), is_open);
                 prop_assert_eq!(offsets.is_empty(), log.is_empty());
                 prop_assert_eq!(offsets.keys_with(|_| true).is_empty(), log.is_empty());
-                prop_assert_eq!(offsets.keys_of_topic(&key.topic).is_empty(), log.is_empty());
+                prop_assert_eq!(offsets.keys().is_empty(), log.is_empty());
+                prop_assert_eq!(offsets.of_topic(&key.topic).count(), usize::from(committed.is_some()));
+                prop_assert_eq!(offsets.topics().count(), usize::from(committed.is_some()));
                 for other in ["s", "t0", ""] {
-                    prop_assert!(offsets.keys_of_topic(&other.into()).is_empty());
+                    prop_assert_eq!(offsets.of_topic(&other.into()).count(), 0);
                 }
                 let expired = offsets.expired(1, Duration::ZERO, |_, _| Some(0));
                 prop_assert_eq!(expired.is_empty(), is_open || log.is_empty());

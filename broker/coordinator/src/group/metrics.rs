@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use super::group_offsets::GroupOffsets;
 use super::modern::GroupType;
+use super::records::{CommittedOffset, OffsetKey};
 
 /// The high watermarks of partitions, by topic and index.
 pub type PartitionEnds = HashMap<(Arc<str>, i32), i64>;
@@ -40,28 +40,29 @@ pub struct GroupMetrics {
 }
 
 impl GroupMetrics {
-    pub(super) fn add_group(
+    pub(super) fn add_group<'a>(
         &mut self,
         group: &Arc<str>,
         state: (GroupType, &'static str),
         members: usize,
-        offsets: &GroupOffsets,
+        offsets: impl Iterator<Item = (&'a OffsetKey, &'a CommittedOffset)>,
     ) {
         *self.states.entry(state).or_default() += 1;
-        let mut keys = offsets.iter().map(|(key, _)| key).peekable();
-        let mut topics = 0;
+        let mut keys = offsets.map(|(key, _)| key).peekable();
+        let (mut topics, mut partitions) = (0, 0);
         while let Some(first) = keys.next() {
-            topics += 1;
+            (topics, partitions) = (topics + 1, partitions + 1);
             let consumed = self.consumed.entry(Arc::clone(&first.topic)).or_default();
             consumed.insert(first.partition);
             while let Some(key) = keys.next_if(|key| key.topic == first.topic) {
                 consumed.insert(key.partition);
+                partitions += 1;
             }
         }
         self.groups.push(GroupSize {
             group: Arc::clone(group),
             members: members as u64,
-            partitions: offsets.committed_count(),
+            partitions,
             topics,
         });
     }
@@ -176,16 +177,16 @@ pub struct OffsetMetrics {
 }
 
 impl OffsetMetrics {
-    pub(super) fn add_group(
+    pub(super) fn add_group<'a>(
         &mut self,
         group: &Arc<str>,
-        offsets: &GroupOffsets,
+        offsets: impl Iterator<Item = (&'a OffsetKey, &'a CommittedOffset)>,
         query: &OffsetMetricsQuery,
     ) {
         let series = |lag: Option<f64>| 1 + usize::from(lag.is_some());
         let max_partitions = query.partitions.as_ref().map(|it| it.for_group(group));
         let mut topics: Vec<TopicOffsets> = Vec::new();
-        for (index, (key, value)) in offsets.iter().enumerate() {
+        for (index, (key, value)) in offsets.enumerate() {
             let latest = query.latest.get(&(Arc::clone(&key.topic), key.partition));
             // A client may commit any number, so this must not overflow.
             let lag = latest.map(|it| it.saturating_sub(value.offset).max(0) as f64);
@@ -235,7 +236,8 @@ impl OffsetMetrics {
 
 #[cfg(any(test, feature = "testing"))]
 pub mod testing {
-    use super::{GroupMetrics, GroupOffsets, OffsetMetrics};
+    use super::{GroupMetrics, OffsetMetrics};
+    use crate::group::group_offsets::GroupOffsets;
     use crate::group::records::{CommittedOffset, OffsetKey};
 
     pub(super) fn group_offsets(committed: &[(&str, i32, i64)]) -> GroupOffsets {
@@ -257,7 +259,7 @@ pub mod testing {
         let latest = latest.iter().map(|it| ((it.0.into(), it.1), it.2));
         let query = GroupMetrics::default().offsets_query(usize::MAX, latest.collect());
         let mut metrics = OffsetMetrics::default();
-        metrics.add_group(&group.into(), &group_offsets(committed), &query);
+        metrics.add_group(&group.into(), group_offsets(committed).iter(), &query);
         metrics
     }
 }
@@ -268,6 +270,7 @@ mod tests {
 
     use super::testing::group_offsets;
     use super::*;
+    use crate::group::group_offsets::GroupOffsets;
 
     /// Collects the offsets as the coordinator does, from three shards.
     fn collect(groups: &[GroupOffsets], max_series: usize) -> OffsetMetrics {
@@ -275,13 +278,13 @@ mod tests {
         let mut offsets = vec![OffsetMetrics::default(); 3];
         let id = |index: usize| Arc::from(index.to_string());
         for (index, group) in groups.iter().enumerate() {
-            sizes[index % 3].add_group(&id(index), (GroupType::Classic, "Empty"), 0, group);
+            sizes[index % 3].add_group(&id(index), (GroupType::Classic, "Empty"), 0, group.iter());
         }
         let sizes = GroupMetrics::of(sizes);
         let known = sizes.consumed().into_iter().filter(|it| it.1 != 3);
         let query = sizes.offsets_query(max_series, known.map(|it| (it, 50)).collect());
         for (index, group) in groups.iter().enumerate() {
-            offsets[index % 3].add_group(&id(index), group, &query);
+            offsets[index % 3].add_group(&id(index), group.iter(), &query);
         }
         OffsetMetrics::of(offsets)
     }

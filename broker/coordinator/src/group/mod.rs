@@ -4,6 +4,7 @@
 //!
 //! In reading order:
 //! - `GroupCoordinator` finds the shard of a group, and passes requests to it
+//! - `offset_checks` asks the leaders of partitions about committed offsets
 //! - `shard` is the state of a partition: its groups and their offsets, without I/O
 //! - `consumer` has the rules of consumer groups (KIP-848)
 //! - `streams` has the rules of streams groups (KIP-1071)
@@ -11,6 +12,7 @@
 //! - `modern` is the interface of all types but the classic one
 //! - `mirroring` knows which groups are active at the source of a mirror
 //! - `topic_offsets` reads the offsets in one topic from the log of a backup
+//! - `positions` decides whether a committed offset still means the same records
 //! - `memory` estimates the sizes of their parts
 //! - `records` encodes the state for the log
 //!
@@ -23,7 +25,9 @@ mod memory;
 pub mod metrics;
 mod mirroring;
 mod modern;
+mod offset_checks;
 mod options;
+mod positions;
 mod records;
 mod shard;
 pub mod share;
@@ -36,6 +40,7 @@ mod topic_offsets;
 use std::sync::Arc;
 
 use chronik_base::limit::{Limit, LimitKind};
+use chronik_core::metadata::MetadataPlane;
 use chronik_protocol::ErrorCode;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -52,7 +57,7 @@ use self::metrics::{GroupMetrics, OffsetMetrics, OffsetMetricsQuery};
 pub use self::modern::GroupType;
 pub use self::modern::{GroupError, JOIN_EPOCH, LEAVE_EPOCH};
 pub use self::options::{GroupOptions, OFFSETS_TOPIC};
-pub use self::records::{Assignment, CommittedOffset, OffsetKey};
+pub use self::records::{Assignment, CommitEpochs, CommittedOffset, OffsetKey};
 use self::shard::GroupCoordinatorShard;
 pub use self::shard::{
     CommitOffsetsRequest, DELETION_REASONS, FetchOffsetsRequest, FetchingMember, GroupRequest,
@@ -72,6 +77,7 @@ pub struct GroupCoordinator {
     pub limit: Arc<Limit>,
     /// For the lag of groups.
     pub high_watermarks: Arc<HighWatermarks>,
+    metadata: Arc<dyn MetadataPlane>,
     /// Cancelled by [`Self::release`].
     releasing: CancellationToken,
     new_waiters: watch::Sender<()>,
@@ -97,14 +103,23 @@ impl GroupCoordinator {
             .reporting_waiters_to(shard_waiters.clone())
             .limited_by(&shard_limit)
         });
-        Arc::new(Self {
+        let groups = Arc::new(Self {
+            metadata: Arc::clone(&context.metadata),
             options,
             runtime,
             limit,
             high_watermarks: HighWatermarks::new(context),
             releasing: CancellationToken::new(),
             new_waiters,
-        })
+        });
+        let checked = Arc::clone(&groups);
+        context.tasks.spawn(async move {
+            loop {
+                tokio::time::sleep(checked.options.offsets_retention_check_interval).await;
+                checked.expire_read_offsets().await;
+            }
+        });
+        groups
     }
 
     /// Changes when members begin to wait for the promotion of a group (mirroring rule 15).

@@ -46,12 +46,10 @@ use chronik_core::metadata::placement::{PlacementError, Replication, place, plac
 use chronik_core::metadata::propose::{CommandError, propose, propose_each};
 use chronik_core::metadata::spread::{Racks, Standing};
 use chronik_core::metadata::{
-    Command, FullDisks, Image, MetadataPlane, Move, NewTopic, ProposeError, Refused, TargetRole,
-    Topic,
+    Command, DEFAULT_REPLICAS, FullDisks, Image, MetadataPlane, Move, NewTopic, ProposeError,
+    Refused, TargetRole, Topic,
 };
 
-/// The number of replicas if the replication factor is not set.
-const DEFAULT_REPLICAS: usize = 3;
 /// How long clients wait for planned voters. Voters register within seconds of each other, because
 /// the cluster is formed when all of them respond. The clients of Kafka try for a minute, and
 /// `chronik consume` for 30 s.
@@ -230,7 +228,8 @@ pub async fn create(
             .map(|(name, value)| ((*name).to_owned(), value.clone()))
             .collect(),
     };
-    match propose(metadata, Command::CreateTopic(topic)).await {
+    let command = image.creation_of(topic, options.replication_factor.is_none());
+    match propose(metadata, command).await {
         Ok(_) | Err(CommandError::Refused(Refused::TopicExists)) => Ok(()),
         Err(error) => Err(error.into()),
     }

@@ -141,7 +141,39 @@ impl ShareCoordinator {
         key: &SharePartitionKey,
         leader_epoch: LeaderEpoch,
     ) -> Result<Option<StoredState>, ErrorCode> {
+        Box::pin(self.rewind_after_truncation(key)).await?;
         self.call(key, StateOperation::Read { leader_epoch }).await
+    }
+
+    /// Forgets what a group has done with records that an unclean election has removed, because their
+    /// offsets get other records (rule same-records). The leader does so before its first read.
+    async fn rewind_after_truncation(&self, key: &SharePartitionKey) -> Result<(), ErrorCode> {
+        let image = self.context.metadata.image();
+        let unclean_epoch = (image.partition(&key.partition)).and_then(|it| it.unclean_epoch);
+        let Some((unclean_epoch, log)) =
+            unclean_epoch.zip(self.context.partitions.get(&key.partition))
+        else {
+            return Ok(());
+        };
+        let stored = self.describe(key).await?;
+        let Some(stored) = stored.filter(|it| it.leader_epoch < unclean_epoch) else {
+            return Ok(());
+        };
+        let Some((_, end)) = log.end_offset_for_epoch(stored.leader_epoch) else {
+            return Ok(());
+        };
+        let ShareState {
+            start_offset,
+            batches,
+        } = stored.state;
+        if start_offset <= Some(end) && batches.iter().all(|it| it.last_offset < end.get()) {
+            return Ok(());
+        }
+        let reset = StateOperation::Reset {
+            state_epoch: stored.state_epoch,
+            start_offset: start_offset.min(Some(end)),
+        };
+        self.call(key, reset).await.map(drop)
     }
 
     /// Stores a change. After COORDINATOR_NOT_AVAILABLE it may or may not be stored.

@@ -83,7 +83,7 @@ impl ShareGroups for ShareCoordinator {
         let offset = self.own_high_watermark(partition).map(Offset::get);
         Ok(Response::new(proto::HighWatermark {
             offset,
-            matched_offset: None,
+            ..Default::default()
         }))
     }
 }

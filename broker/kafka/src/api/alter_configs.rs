@@ -78,11 +78,10 @@ fn alteration(resource: &AlterConfigsResource) -> ConfigAlteration {
 
 #[cfg(test)]
 mod tests {
-    use chronik_core::metadata::{ConfigResource, MetadataPlane};
+    use chronik_core::metadata::{ConfigResource, MinInsync};
     use chronik_protocol::{EncodeResponse, ErrorCode};
 
     use super::*;
-    use crate::common::configs::initial_settings;
     use crate::test_controller::TestController;
 
     fn of(kind: i8, name: &str, configs: &[(&str, Option<&str>)]) -> AlterConfigsResource {
@@ -197,9 +196,8 @@ mod tests {
     #[tokio::test]
     async fn the_clusters_min_insync_replicas_can_be_changed_and_not_removed() {
         let controller = TestController::new(&[]);
-        let command = initial_settings(&controller.image(), 2).expect("a new cluster has none");
-        controller.metadata.propose(command).await.expect("applied");
-        assert_eq!(initial_settings(&controller.image(), 2), None);
+        let two = of(4, "", &[("min.insync.replicas", Some("2"))]);
+        assert_eq!(send(&controller, vec![two]).await, [0]);
         assert_eq!(
             controller
                 .settings
@@ -228,11 +226,8 @@ mod tests {
     #[tokio::test]
     async fn the_controller_reads_a_topics_min_insync_replicas_as_its_leaders_do() {
         let controller = TestController::new(&[]);
-        controller
-            .metadata
-            .propose(initial_settings(&controller.image(), 2).expect("a new cluster has none"))
-            .await
-            .expect("applied");
+        let two = of(4, "", &[("min.insync.replicas", Some("2"))]);
+        assert_eq!(send(&controller, vec![two]).await, [0]);
         controller.create("t", 1).await;
         for (value, minimum) in [("3", 3), (" 1", 1), ("1\n", 1), ("+3", 3)] {
             assert_eq!(
@@ -247,7 +242,7 @@ mod tests {
             let leaders = controller.settings.topic(&image, "t").min_insync_replicas;
             assert_eq!(
                 (image.min_insync_replicas(&"t".into()), leaders),
-                (minimum, minimum as i32),
+                (MinInsync::Set(minimum), minimum as i32),
                 "{value:?}"
             );
         }

@@ -166,7 +166,7 @@ async fn apply(
     changes: Vec<Result<Change, ApiError>>,
     timeout_ms: i32,
 ) -> Result<Vec<Result<(), ApiError>>, ApiError> {
-    let deadline = RequestDeadline::from_timeout_ms(timeout_ms)?;
+    let deadline = RequestDeadline::from_timeout_ms(timeout_ms);
     let (mut moves, mut cancelled) = (vec![], vec![]);
     for change in changes.iter().flatten() {
         match change {
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn without_time_nothing_is_tried() {
+    async fn a_request_without_time_is_carried_out() {
         let controller = TestController::with_nodes(2).await;
         controller.create_with("t", 1, 1).await;
         let topics = vec![to("t", 0, Some(&[1])), to("none", 0, None)];
@@ -350,9 +350,12 @@ mod tests {
             }),
         )
         .await;
-        assert_eq!(response.error_code, ErrorCode::RequestTimedOut.code());
-        assert_eq!(codes(&response), [ErrorCode::RequestTimedOut.code(); 2]);
-        assert_eq!(controller.registration("t", 0).reassignment, None);
+        assert_eq!(response.error_code, 0);
+        assert_eq!(
+            codes(&response),
+            [0, ErrorCode::UnknownTopicOrPartition.code()]
+        );
+        assert!(controller.registration("t", 0).reassignment.is_some());
         let nothing = respond(
             controller.client(),
             &AlterPartitionReassignmentsRequest::default(),

@@ -30,9 +30,9 @@ pub async fn handle(
         ControllerClient::with_quota(context),
         context.access(),
         &request,
-        deadline.clone(),
+        deadline,
     );
-    let deadline = deadline.ok().filter(|_| !request.validate_only);
+    let deadline = (!request.validate_only).then_some(deadline);
     respond_once_applied(&context.broker, deadline, changes).await
 }
 
@@ -40,7 +40,7 @@ async fn respond(
     controller: ControllerClient<'_>,
     access: Access<'_>,
     request: &CreatePartitionsRequest,
-    deadline: Result<RequestDeadline, ApiError>,
+    deadline: RequestDeadline,
 ) -> CreatePartitionsResponse {
     let mut counts: HashMap<&str, usize> = HashMap::new();
     for topic in &request.topics {
@@ -75,7 +75,7 @@ async fn respond(
                 let message = "Excessively large number of additional partitions per request.";
                 Err(ApiError::new(ErrorCode::PolicyViolation, message))
             }
-            Some(_) => create(controller, &image, topic, request.validate_only, &deadline).await,
+            Some(_) => create(controller, &image, topic, request.validate_only, deadline).await,
         };
         let (error_code, error_message) = error_fields(&outcome);
         results.push(message!(CreatePartitionsTopicResult {
@@ -92,7 +92,7 @@ async fn create(
     image: &Image,
     requested: &CreatePartitionsTopic,
     validate_only: bool,
-    deadline: &Result<RequestDeadline, ApiError>,
+    deadline: RequestDeadline,
 ) -> Result<(), ApiError> {
     let command = plan(
         controller.settings,
@@ -103,7 +103,6 @@ async fn create(
     if let Command::CreatePartitions { assignment, .. } = &command {
         controller.check_room(image, assignment)?;
     }
-    let deadline = deadline.clone()?;
     if validate_only {
         return Ok(());
     }

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use chronik_base::security::acl::AclOperation;
 use chronik_base::security::authorizer::Resource;
 use chronik_config::describe::new_topic_entries;
-use chronik_core::metadata::{Command, Image, NewTopic};
+use chronik_core::metadata::{Image, NewTopic};
 use chronik_protocol::message;
 use chronik_protocol::{ErrorCode, Uuid};
 use kafka_wire::create_topics_request::CreatableTopic;
@@ -29,9 +29,9 @@ pub async fn handle(
         context.access(),
         &request,
         context.version,
-        deadline.clone(),
+        deadline,
     );
-    let deadline = deadline.ok().filter(|_| !request.validate_only);
+    let deadline = (!request.validate_only).then_some(deadline);
     respond_once_applied(&context.broker, deadline, changes).await
 }
 
@@ -40,7 +40,7 @@ async fn respond(
     access: Access<'_>,
     request: &CreateTopicsRequest,
     version: i16,
-    deadline: Result<RequestDeadline, ApiError>,
+    deadline: RequestDeadline,
 ) -> CreateTopicsResponse {
     let mut counts: HashMap<&str, usize> = HashMap::new();
     for topic in &request.topics {
@@ -72,7 +72,7 @@ async fn respond(
                 let message = "Excessively large number of partitions per request.";
                 Err(ApiError::new(ErrorCode::PolicyViolation, message))
             }
-            Some(_) => create(controller, &image, topic, request.validate_only, &deadline).await,
+            Some(_) => create(controller, &image, topic, request.validate_only, deadline).await,
         };
         results.push(match outcome {
             Ok(created) => created_result(controller, access, &created, version),
@@ -87,14 +87,12 @@ async fn create(
     image: &Image,
     requested: &RequestedTopic,
     validate_only: bool,
-    deadline: &Result<RequestDeadline, ApiError>,
+    deadline: RequestDeadline,
 ) -> Result<NewTopic, ApiError> {
     let topic = requested.plan(controller, image)?;
-    let deadline = deadline.clone()?;
     if !validate_only {
-        controller
-            .propose(Command::CreateTopic(topic.clone()), deadline)
-            .await?;
+        let command = requested.command(controller, image, topic.clone());
+        controller.propose(command, deadline).await?;
     }
     Ok(topic)
 }
@@ -138,6 +136,7 @@ fn created_result(
             .map(|(name, value)| (&**name, &**value))
             .collect();
         let layers = controller.settings.layers(&controller.metadata.image());
+        let layers = layers.with_replicas(topic.assignment.first().map_or(0, Vec::len));
         let entries = new_topic_entries(&layers, |name| own.get(name).copied());
         result.num_partitions = topic.assignment.len() as i32;
         result.replication_factor = topic
@@ -228,7 +227,7 @@ mod tests {
             Access::UNRESTRICTED,
             &request,
             7,
-            Ok(RequestDeadline::after(Duration::from_secs(5))),
+            RequestDeadline::after(Duration::from_secs(5)),
         )
         .await
     }
@@ -373,7 +372,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_request_without_time_times_out() {
+    async fn a_request_without_time_is_carried_out() {
         let controller = TestController::new(&[]);
         let request = message!(CreateTopicsRequest {
             topics: vec![topic("t", 1, 1)],
@@ -387,11 +386,8 @@ mod tests {
             RequestDeadline::from_timeout_ms(0),
         )
         .await;
-        assert_eq!(
-            response.topics[0].error_code,
-            ErrorCode::RequestTimedOut.code()
-        );
-        assert_eq!(controller.image().topic_count(), 0);
+        assert_eq!(response.topics[0].error_code, 0);
+        assert_eq!(controller.image().topic_count(), 1);
     }
 
     #[tokio::test]
@@ -408,7 +404,7 @@ mod tests {
                 Access::UNRESTRICTED,
                 &request,
                 version,
-                Ok(RequestDeadline::after(Duration::from_secs(5))),
+                RequestDeadline::after(Duration::from_secs(5)),
             )
             .await;
             response

@@ -33,9 +33,9 @@ pub async fn handle(
         context.access(),
         &request,
         context.version,
-        deadline.clone(),
+        deadline,
     );
-    respond_once_applied(&context.broker, deadline.ok(), changes).await
+    respond_once_applied(&context.broker, Some(deadline), changes).await
 }
 
 /// The name, the id, or both, that a request has for a topic.
@@ -77,7 +77,7 @@ async fn respond(
     access: Access<'_>,
     request: &DeleteTopicsRequest,
     version: i16,
-    deadline: Result<RequestDeadline, ApiError>,
+    deadline: RequestDeadline,
 ) -> DeleteTopicsResponse {
     let image = controller.metadata.image();
     if !controller.settings.broker(&image).delete_topic_enable {
@@ -102,7 +102,7 @@ async fn respond(
             Ok(topic)
         });
         let outcome = match allowed {
-            Ok(topic) => delete(controller, topic, &deadline).await,
+            Ok(topic) => delete(controller, topic, deadline).await,
             Err(error) => Err(error),
         };
         responses.push(result(name, id, &outcome, version));
@@ -113,9 +113,9 @@ async fn respond(
 async fn delete(
     controller: ControllerClient<'_>,
     topic: TopicId,
-    deadline: &Result<RequestDeadline, ApiError>,
+    deadline: RequestDeadline,
 ) -> Result<(), ApiError> {
-    let deletion = controller.propose(Command::DeleteTopic(topic), deadline.clone()?);
+    let deletion = controller.propose(Command::DeleteTopic(topic), deadline);
     deletion.await.map_err(|error| {
         let image = controller.metadata.image();
         match mirror_of(&image, topic) {
@@ -443,7 +443,7 @@ mod tests {
                 Access::UNRESTRICTED,
                 &request,
                 version,
-                Ok(RequestDeadline::after(Duration::from_secs(5))),
+                RequestDeadline::after(Duration::from_secs(5)),
             )
             .await;
             assert_eq!(response.responses[0].error_code, 0);

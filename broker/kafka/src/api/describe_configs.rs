@@ -199,6 +199,7 @@ fn configs(
                 ErrorCode::UnknownTopicOrPartition,
             ))?;
             mirror = mirror_of(image, topic.id);
+            let layers = layers.with_replicas(topic.replication_factor());
             topic_entries(&layers, own(ConfigResource::Topic(name.into())))
         }
         resource_type::BROKER if name.is_empty() => broker_default_entries(&layers),

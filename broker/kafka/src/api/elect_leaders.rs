@@ -166,7 +166,7 @@ async fn elect(
     targets: impl Iterator<Item = &ElectionTarget> + Clone,
 ) -> Result<Vec<Result<(), ApiError>>, ApiError> {
     let kind = kind(request.election_type)?;
-    let deadline = RequestDeadline::from_timeout_ms(request.timeout_ms)?;
+    let deadline = RequestDeadline::from_timeout_ms(request.timeout_ms);
     let partitions = targets
         .clone()
         .filter_map(|one| one.partition.as_ref().ok().copied())

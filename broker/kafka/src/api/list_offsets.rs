@@ -19,6 +19,7 @@ use kafka_wire::{ListOffsetsRequest, ListOffsetsResponse};
 use crate::RequestContext;
 use crate::common::controller_client::RequestDeadline;
 use crate::common::errors::{ReadFailure, ToErrorCode, log_storage_error};
+use crate::common::missed_records::take_reset;
 use crate::common::replica_lookup::find_replica_by_name;
 use crate::common::time_search::TimeSearch;
 
@@ -38,6 +39,8 @@ enum OffsetSpec {
     Latest,
     /// One past the last record of the log, even if that is not committed yet.
     LogEnd,
+    /// `Latest` from a consumer that has lost its position, with the first record that it has not read.
+    Unread(Offset),
     /// The log start offset.
     Earliest,
     /// The record with the largest timestamp (KIP-734).
@@ -153,14 +156,14 @@ pub async fn handle(context: &RequestContext, request: ListOffsetsRequest) -> Li
 /// Requests have a timeout from version 10 on (KIP-1075). As in Kafka, it applies only to searches in
 /// the object store.
 fn remote_deadline(context: &RequestContext, timeout_ms: i32) -> RequestDeadline {
-    RequestDeadline::from_timeout_ms(timeout_ms).unwrap_or_else(|_| {
+    let timeout_ms = if timeout_ms > 0 {
+        timeout_ms.into()
+    } else {
         let broker = &context.broker;
         let settings = broker.settings.broker(&broker.metadata.image());
-        let timeout_ms = settings.remote_list_offsets_request_timeout_ms;
-        RequestDeadline::after(Duration::from_millis(
-            timeout_ms.clamp(0, i32::MAX.into()) as u64
-        ))
-    })
+        (settings.remote_list_offsets_request_timeout_ms).clamp(0, i32::MAX.into())
+    };
+    RequestDeadline::after(Duration::from_millis(timeout_ms.unsigned_abs()))
 }
 
 /// Runs searches, each with the place of its topic and its partition in the response.
@@ -237,6 +240,10 @@ impl Lookup {
         let leader_epoch = partition
             .check_leader(Some(requested.current_leader_epoch))
             .map_err(|error| error.error_code())?;
+        let spec = match (take_reset(context, &partition), spec) {
+            (Some(first), OffsetSpec::Latest) => OffsetSpec::Unread(first),
+            _ => spec,
+        };
         Ok(Self {
             partition,
             leader_epoch,
@@ -279,6 +286,7 @@ impl Lookup {
                 let end = self.readable_end(&partition.latest_offsets()?);
                 self.at_end(end)
             }
+            OffsetSpec::Unread(first) => self.with_epoch(first),
             OffsetSpec::LogEnd => self.at_end(partition.offsets().log_end),
             OffsetSpec::Earliest => self.with_epoch(partition.offsets().log_start),
             OffsetSpec::EarliestLocal => self.with_epoch(partition.offsets().local_start),

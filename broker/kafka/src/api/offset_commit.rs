@@ -178,6 +178,7 @@ fn offset(
         commit_timestamp_ms: now_ms,
         expire_timestamp_ms: expires,
         topic_id: Some(topic.id),
+        epochs: None,
     };
     (key, value)
 }

@@ -282,21 +282,7 @@ async fn fetch(
         }
     };
     let groups = &context.broker.groups;
-    let offsets = if require_stable {
-        groups
-            .request(group, |reply| {
-                GroupRequest::FetchStableOffsets(request, reply)
-            })
-            .await?
-    } else {
-        let offsets = groups
-            .request(group, |reply| GroupRequest::FetchOffsets(request, reply))
-            .await?;
-        offsets
-            .into_iter()
-            .map(|(key, value)| (key, Ok(value)))
-            .collect()
-    };
+    let offsets = groups.fetch_offsets(request, require_stable).await?;
     Ok(match requested_topics {
         None => by_topic(offsets)
             .into_iter()

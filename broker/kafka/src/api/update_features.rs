@@ -70,7 +70,7 @@ async fn update(
     controller: ControllerClient<'_>,
     request: &UpdateFeaturesRequest,
 ) -> Result<(), ApiError> {
-    let deadline = RequestDeadline::from_timeout_ms(request.timeout_ms)?;
+    let deadline = RequestDeadline::from_timeout_ms(request.timeout_ms);
     let image = controller.metadata.image();
     // If a feature is named twice, the last update counts, as in Kafka.
     let by_name: BTreeMap<_, _> = request
@@ -244,13 +244,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn without_time_nothing_is_tried() {
+    async fn a_request_without_time_is_carried_out() {
         let request = message!(UpdateFeaturesRequest { timeout_ms: 0 });
         assert_eq!(
             respond(TestController::new(&[]).client(), &request, 2)
                 .await
                 .error_code,
-            ErrorCode::RequestTimedOut.code()
+            0
         );
     }
 }

@@ -15,7 +15,7 @@ use chronik_config::{
     group_definition, topic_definition,
 };
 use chronik_core::metadata::deletion_protection::DELETION_PROTECTION;
-use chronik_core::metadata::{Command, ConfigChange, ConfigResource, Image};
+use chronik_core::metadata::{Command, ConfigChange, ConfigResource, Image, MIN_INSYNC_REPLICAS};
 use chronik_protocol::ErrorCode;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
@@ -34,10 +34,6 @@ pub(crate) mod resource_type {
     pub(crate) const CLIENT_METRICS: i8 = 16;
     pub(crate) const GROUP: i8 = 32;
 }
-
-/// With eligible leader replicas (KIP-966), this is a setting of the cluster. Brokers cannot have
-/// their current value, and it cannot be removed.
-const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 /// An operation on a setting, as in Kafka's `AlterConfigOp.OpType`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -350,6 +346,8 @@ fn client_metrics_error_code(error: &CheckError, updated: &ConfigOverrides) -> E
     }
 }
 
+/// With eligible leader replicas (KIP-966), this is a setting of the cluster. Brokers cannot have
+/// their own value, and as in Kafka it cannot be removed.
 fn check_min_insync_replicas(
     is_default: bool,
     current: &ConfigOverrides,
@@ -385,20 +383,6 @@ fn changes(
         .into_iter()
         .map(|name| (name.clone(), updated.get(name).cloned()))
         .collect()
-}
-
-/// Returns the command that initializes the settings of a new cluster. `min.insync.replicas` takes
-/// the value of the first broker. Returns `None` if it is set already.
-pub fn initial_settings(image: &Image, min_insync_replicas: i32) -> Option<Command> {
-    let resource = ConfigResource::BrokerDefault;
-    if image.config(&resource, MIN_INSYNC_REPLICAS).is_some() {
-        return None;
-    }
-    let changes = vec![(
-        MIN_INSYNC_REPLICAS.to_owned(),
-        Some(min_insync_replicas.to_string()),
-    )];
-    Some(Command::SetConfigs { resource, changes })
 }
 
 /// The alteration of a resource in a request.

@@ -117,7 +117,9 @@ impl<'a> ControllerClient<'a> {
     /// The number of partitions that a command creates or deletes, if it is one of those.
     fn mutated_partitions(&self, command: &Command) -> Option<usize> {
         match command {
-            Command::CreateTopic(topic) => Some(topic.assignment.len()),
+            Command::CreateTopic(topic) | Command::CreateNarrowTopic(topic) => {
+                Some(topic.assignment.len())
+            }
             Command::CreatePartitions { assignment, .. } => Some(assignment.len()),
             Command::DeleteTopic(id) => {
                 Some(self.metadata.image().topic_by_id(*id)?.partitions.len())
@@ -148,12 +150,12 @@ impl<'a> ControllerClient<'a> {
 pub(crate) struct RequestDeadline(Instant);
 
 impl RequestDeadline {
-    /// The deadline of a request with a timeout. A request without any time fails at once, as in
-    /// Kafka.
-    pub(crate) fn from_timeout_ms(timeout_ms: i32) -> Result<Self, ApiError> {
+    /// The deadline of a request with a timeout. 0 or less asks for the change without a wait, and librdkafka
+    /// then reports even REQUEST_TIMED_OUT as success. So such a change gets the time that it needs.
+    pub(crate) fn from_timeout_ms(timeout_ms: i32) -> Self {
         match u64::try_from(timeout_ms) {
-            Ok(timeout) if timeout > 0 => Ok(Self::after(Duration::from_millis(timeout))),
-            _ => Err(ApiError::without_message(ErrorCode::RequestTimedOut)),
+            Ok(timeout) if timeout > 0 => Self::after(Duration::from_millis(timeout)),
+            _ => Self::default(),
         }
     }
 
@@ -193,7 +195,7 @@ impl RequestDeadline {
 }
 
 /// Makes the changes of a request, and holds its response back until this node has applied them.
-/// `deadline` is `None` if the request changes nothing, because it only validates or has no time.
+/// `deadline` is `None` if the request changes nothing, because it only validates.
 pub(crate) async fn respond_once_applied<R>(
     broker: &Broker,
     deadline: Option<RequestDeadline>,

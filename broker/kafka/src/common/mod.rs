@@ -1,7 +1,7 @@
 //! What the handlers of several APIs share.
 
 pub(crate) mod acls;
-pub mod configs;
+pub(crate) mod configs;
 pub(crate) mod controller_client;
 pub(crate) mod errors;
 pub(crate) mod features;
@@ -12,6 +12,7 @@ pub(crate) mod listener_view;
 pub(crate) mod listing;
 pub mod long_response;
 pub(crate) mod mirrors;
+pub mod missed_records;
 pub mod offload;
 pub(crate) mod partition_reads;
 pub(crate) mod replica_lookup;

@@ -127,16 +127,29 @@ impl RequestedTopic {
         Ok(topic)
     }
 
+    /// The command that creates the planned topic.
+    pub(crate) fn command(
+        &self,
+        controller: ControllerClient<'_>,
+        image: &Image,
+        topic: NewTopic,
+    ) -> Command {
+        let has_default_replicas = self.replication_factor == -1
+            && self.assignments.is_empty()
+            && controller.settings.layers(image).has_default_replicas();
+        image.creation_of(topic, has_default_replicas)
+    }
+
     pub(crate) async fn create_if_missing(
         &self,
         controller: ControllerClient<'_>,
         deadline: RequestDeadline,
     ) -> Result<(), ApiError> {
-        let outcome = match self.plan(controller, &controller.metadata.image()) {
+        let image = controller.metadata.image();
+        let outcome = match self.plan(controller, &image) {
             Ok(topic) => {
-                controller
-                    .propose(Command::CreateTopic(topic), deadline)
-                    .await
+                let command = self.command(controller, &image, topic);
+                controller.propose(command, deadline).await
             }
             Err(error) => Err(error),
         };

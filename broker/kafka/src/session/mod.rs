@@ -19,6 +19,7 @@ pub(crate) use self::idle_partitions::{
 use self::quotas::ConnectionThrottle;
 pub(crate) use self::quotas::{ClientMeters, MeteredQuota};
 use self::refused_batches::RefusedBatches;
+use crate::common::missed_records::PendingResets;
 use crate::diagnostics::{ClientTracker, Diagnostics};
 
 /// The client of a connection. It exists from the end of the authentication on, and all requests
@@ -43,6 +44,9 @@ pub struct Session {
     pub(super) refused_batches: RefusedBatches,
     /// Of the Fetch requests without a fetch session.
     pub(super) idle_partitions: parking_lot::Mutex<IdlePartitions>,
+    pub(super) pending_resets: parking_lot::Mutex<PendingResets>,
+    /// Spares other fetches that lock.
+    pub(super) has_pending_resets: AtomicBool,
     /// `None` unless the web console is on.
     pub(super) tracker: Option<ClientTracker>,
 }
@@ -61,6 +65,8 @@ impl Session {
             throttle: ConnectionThrottle::default(),
             refused_batches: RefusedBatches::default(),
             idle_partitions: parking_lot::Mutex::default(),
+            pending_resets: parking_lot::Mutex::default(),
+            has_pending_resets: AtomicBool::new(false),
             tracker: None,
         }
     }

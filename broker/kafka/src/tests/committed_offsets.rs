@@ -209,3 +209,19 @@ async fn deleted_offsets_are_gone() {
     assert_eq!(codes, [0, ErrorCode::UnknownTopicOrPartition.code()]);
     assert_eq!(fixture.fetch(9, &[0, 1]).await, [(0, -1, 0), (1, 4, 0)]);
 }
+
+#[tokio::test]
+async fn a_group_reads_a_topic_that_is_created_again_from_its_start() {
+    let mut fixture = Fixture::start().await;
+    assert_eq!(fixture.commit(9, &[(0, 50)], "").await, [0]);
+    let node = &fixture.broker.node;
+    node.command(chronik_core::metadata::Command::DeleteTopic(fixture.topic));
+    assert_eq!(fixture.fetch_all(9).await, Ok(vec![]));
+    fixture.topic = node.create("t", 2);
+    for version in [1, 7, 9, 10] {
+        let fetched = fixture.fetch(version, &[0, 1]).await;
+        assert_eq!(fetched, [(0, 0, 0), (1, 0, 0)]);
+    }
+    assert_eq!(fixture.commit(9, &[(0, 50)], "").await, [0]);
+    assert_eq!(fixture.fetch(9, &[0]).await, [(0, 50, 0)]);
+}

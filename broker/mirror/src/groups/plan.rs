@@ -213,6 +213,7 @@ fn plan_offset(
         commit_timestamp_ms: now_ms,
         expire_timestamp_ms: None,
         topic_id: Some(target.id.topic),
+        epochs: None,
     };
     // What was written at the source after the promotion never arrives.
     let may_advance = is_clamped && target.promoted_at.is_none();

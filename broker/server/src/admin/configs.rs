@@ -5,13 +5,12 @@ use std::collections::BTreeSet;
 use chronik_config::check::{ConfigOverrides, check_broker};
 use chronik_config::topic_rules::check_topic_defaults;
 use chronik_config::{Settings, UpdateMode, broker_definitions};
-use chronik_core::metadata::{ConfigChange, ConfigResource, Image};
+use chronik_core::metadata::{
+    Capability, ConfigChange, ConfigResource, Image, MIN_INSYNC_REPLICAS,
+};
 use tonic::Status;
 
 use super::proto::{DescribeConfigsResponse, NodesConfig, SetConfigsRequest};
-
-/// This setting always has a value in the metadata (KIP-966).
-const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 /// Describes all broker settings, ordered by name.
 pub fn describe(image: &Image) -> DescribeConfigsResponse {
@@ -51,15 +50,10 @@ pub fn changes(
     let current = overrides(image, &ConfigResource::BrokerDefault);
     let mut wanted = current.clone();
     for name in &request.reset {
-        // It can't be removed, so it gets the value of this node's static configuration.
-        if name == MIN_INSYNC_REPLICAS {
-            wanted.insert(
-                name.clone(),
-                settings
-                    .static_broker_config()
-                    .min_insync_replicas
-                    .to_string(),
-            );
+        // Nodes of earlier releases would each apply the value that they were started with.
+        if name == MIN_INSYNC_REPLICAS && !image.supports(Capability::DefaultReplication) {
+            let configured = settings.config().broker.get(MIN_INSYNC_REPLICAS);
+            wanted.insert(name.clone(), configured.map_or("1", |it| it).to_owned());
         } else {
             wanted.remove(name);
         }

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use chronik_base::ids::NodeId;
-use chronik_core::metadata::{Image, PartitionRegistration};
+use chronik_core::metadata::{Image, MinInsync, PartitionRegistration};
 
 use super::damage::lacks_intact_copy;
 use super::proto::{self, PartitionHealth};
@@ -27,8 +27,8 @@ struct PartitionProblems {
 }
 
 impl PartitionProblems {
-    fn of(partition: &PartitionRegistration, min_insync: usize) -> Self {
-        let minimum = partition.minimum_isr(min_insync);
+    fn of(partition: &PartitionRegistration, min_insync: MinInsync) -> Self {
+        let minimum = partition.minimum_for_clients(min_insync);
         // A replica that a reassignment adds is not a problem while it is not in sync.
         let adding = partition
             .adding()

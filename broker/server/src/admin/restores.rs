@@ -19,7 +19,7 @@ use super::backups::{audit, describe_backup};
 use super::proto;
 use super::refusal::{invalid, refusal};
 use super::service::AdminService;
-use super::topics::{check_not_kept, check_not_mirrored, check_topic_name, replication_factor};
+use super::topics::{check_not_kept, check_not_mirrored, check_topic_name};
 
 /// What the offsets of groups may take of a response, which has at most 4 MiB.
 const MAX_OFFSETS_BYTES: usize = 3 << 20;
@@ -101,7 +101,7 @@ impl AdminService {
         let topic = proto::ApplyTopicRequest {
             topic: name.clone(),
             partitions: Some(found.topic.partitions.len() as u32),
-            replication_factor: replicas.or(Some(replication_factor(&found.topic) as u32)),
+            replication_factor: replicas.or(Some(found.topic.replication_factor() as u32)),
             configs: configs.into_iter().collect(),
             ..proto::ApplyTopicRequest::default()
         };

@@ -68,7 +68,7 @@ impl AdminService {
         Ok(ApplyTopicResponse {
             topic_id: URL_SAFE_NO_PAD.encode(topic.id.to_bytes()),
             partitions: topic.partitions.len() as u32,
-            replication_factor: replication_factor(topic) as u32,
+            replication_factor: topic.replication_factor() as u32,
             reassigning: reassigning.count() as u32,
             created,
             changed,
@@ -181,11 +181,6 @@ fn parse_topic_id(text: &str) -> Option<TopicId> {
     TopicId::from_bytes(URL_SAFE_NO_PAD.decode(text).ok()?.try_into().ok()?)
 }
 
-/// The replicas of the first partition, after its reassignment.
-pub(super) fn replication_factor(topic: &Topic) -> usize {
-    topic.partitions.first().map_or(1, |it| it.target().len())
-}
-
 /// Finds the commands that make a topic what a request describes.
 struct TopicPlanner {
     request: ApplyTopicRequest,
@@ -207,7 +202,10 @@ impl TopicPlanner {
             ));
         }
         let Some(topic) = self.image.topic(&self.request.topic) else {
-            return Ok(vec![Command::CreateTopic(self.new_topic()?)]);
+            let has_default_replicas = self.request.replication_factor.is_none()
+                && self.settings.layers(&self.image).has_default_replicas();
+            let topic = self.new_topic()?;
+            return Ok(vec![self.image.creation_of(topic, has_default_replicas)]);
         };
         let mut commands = Vec::from_iter(self.config_change(topic)?);
         commands.extend(self.new_partitions(topic)?);
@@ -291,7 +289,7 @@ impl TopicPlanner {
         }
         self.check_rules(|rules| rules.check_partitions(wanted))?;
         let replicas = self.request.replication_factor;
-        let replicas = replicas.map_or_else(|| replication_factor(topic), |it| it as usize);
+        let replicas = replicas.map_or_else(|| topic.replication_factor(), |it| it as usize);
         let replicas = Replication::of_topic(&self.image, &topic.name, replicas);
         Ok(Some(Command::CreatePartitions {
             topic: topic.id,

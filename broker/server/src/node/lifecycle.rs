@@ -12,12 +12,11 @@ use chronik_core::metadata::controller::{
 };
 use chronik_core::metadata::{
     Capability, ClusterVersion, DirectoryReport, Endpoint, Heartbeat, HeartbeatReply,
-    HeartbeatSink, Membership as _, MetadataPlane as _, Node, ProposeError,
+    HeartbeatSink, Membership as _, MetadataPlane as _, Node,
 };
 use chronik_core::raft::{ProbeDialler, RaftNode};
 use chronik_core::stream::ReplicaManager;
 use chronik_core::wal::Durability;
-use chronik_kafka::common::configs::initial_settings;
 use tokio_util::sync::CancellationToken;
 
 use super::addresses::AdvertisedAddresses;
@@ -135,30 +134,13 @@ pub(super) async fn register(
         dir.set_flushed().map_err(failed)?;
         storage.set_flushed();
     }
-    store_initial_settings(raft, settings).await?;
     upgrade::raise_version_if_alone(raft, &settings.config().cluster).await?;
+    super::replica_defaults::store_minimum(raft, settings).await?;
     // After a rollback, an earlier release would leave the file as it is.
     if raft.image().supports(Capability::LastRun) {
         storage.set_last_run(dir, epoch);
     }
     Ok(epoch)
-}
-
-/// Stores the settings that a new cluster takes from its nodes. A node that gets a snapshot meanwhile
-/// does not learn the outcome of its proposal, so it looks at the image again.
-async fn store_initial_settings(raft: &RaftNode, settings: &Settings) -> Result<(), NodeError> {
-    const MAX_RETRIES: u32 = 3;
-    let min_insync = settings.static_broker_config().min_insync_replicas;
-    let mut retries = 0;
-    while let Some(command) = initial_settings(&raft.image(), min_insync) {
-        match raft.propose(command).await {
-            Err(ProposeError::TimedOut | ProposeError::LeaderChanged) if retries < MAX_RETRIES => {
-                retries += 1;
-            }
-            outcome => return outcome.map(drop).map_err(failed),
-        }
-    }
-    Ok(())
 }
 
 /// Sends heartbeats. Fails if the registration ends, because another process has registered with

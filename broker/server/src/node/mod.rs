@@ -36,6 +36,7 @@ mod mirror;
 mod rack;
 mod raft_group;
 mod remote;
+mod replica_defaults;
 mod replica_limit;
 mod replica_peers;
 mod replication;
@@ -235,6 +236,7 @@ impl Planes {
         io.disk = Arc::new(WatchedDisk::new(io.disk, disk_monitor.clone()));
         let disk = DiskWatchdog::new(disk_monitor, None);
         let (fatal_sender, mut fatal_errors) = mpsc::channel(1);
+        let is_first_start = !dir.is_formed();
         let MetadataServices {
             local_node,
             addresses,
@@ -335,6 +337,12 @@ impl Planes {
             },
         );
 
+        registration_tasks.spawn("keep the configured minimum ISR", |stop| {
+            replica_defaults::keep_configured_minimum(raft.clone(), settings.clone(), stop)
+        });
+        if is_first_start {
+            replica_defaults::wait_for_first_nodes(&*raft, &settings.config().cluster).await;
+        }
         restore::wait_for_topics(&raft, settings.config())
             .await
             .map_err(|error| actual_reason(error, &mut fatal_errors))?;
@@ -512,6 +520,7 @@ impl Planes {
             offload: OffloadPools::new(&sizes),
             response_memory: ResponseMemory::new(sizes.response_bytes),
             fenced_brokers: FencedBrokers::new(self.prober.clone()),
+            resetting_sessions: Default::default(),
             throttler: Throttler::new(&*self.raft, &config, self.clock.clone()),
             settings: self.settings.clone(),
             clock: self.clock.clone(),

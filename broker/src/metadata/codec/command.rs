@@ -65,6 +65,7 @@ fn command_from(message: proto::Command) -> Result<Command, DecodeError> {
             epoch: message.epoch.try_into()?,
         },
         Kind::CreateTopic(message) => Command::CreateTopic(new_topic_from(message)?),
+        Kind::CreateNarrowTopic(message) => Command::CreateNarrowTopic(new_topic_from(message)?),
         Kind::DeleteTopic(message) => Command::DeleteTopic(topic_id_from(&message.id)?),
         Kind::CreatePartitions(message) => Command::CreatePartitions {
             topic: topic_id_from(&message.topic)?,
@@ -300,6 +301,7 @@ fn kind_of(command: &Command) -> proto::command::Kind {
             epoch: epoch.get(),
         }),
         Command::CreateTopic(topic) => Kind::CreateTopic(new_topic_to(topic)),
+        Command::CreateNarrowTopic(topic) => Kind::CreateNarrowTopic(new_topic_to(topic)),
         Command::DeleteTopic(id) => Kind::DeleteTopic(proto::DeleteTopic {
             id: topic_id_to(*id),
         }),

@@ -391,7 +391,9 @@ fn claim_from(message: &proto::TimelineClaim) -> Result<TimelineClaim, DecodeErr
     })
 }
 
-fn restore_to(restore: &Restore) -> proto::Restore {
+/// Includes the narrow topics, which only restores had at first.
+fn restore_to(image: &Image) -> proto::Restore {
+    let restore = &image.restore;
     let unplaced = restore.unplaced.iter();
     let unplaced = unplaced.map(|(&id, topic)| proto::UnplacedTopic {
         id: topic_id_to(id),
@@ -400,7 +402,7 @@ fn restore_to(restore: &Restore) -> proto::Restore {
         replication_factor: topic.replication_factor,
         leader_epoch: topic.leader_epoch.get(),
     });
-    let narrowed = restore.narrowed.iter();
+    let narrowed = image.narrow_topics.iter();
     let narrowed = narrowed.map(|(&id, &replication_factor)| proto::NarrowedTopic {
         id: topic_id_to(id),
         replication_factor,
@@ -428,7 +430,7 @@ fn restore_to(restore: &Restore) -> proto::Restore {
     }
 }
 
-fn restore_from(message: proto::Restore) -> Result<Restore, DecodeError> {
+fn load_restore(image: &mut Image, message: proto::Restore) -> Result<(), DecodeError> {
     let mut restore = Restore {
         initial_voters: replicas_from(&message.initial_voters)?,
         source_nodes: message.source_nodes,
@@ -445,7 +447,7 @@ fn restore_from(message: proto::Restore) -> Result<Restore, DecodeError> {
     }
     for topic in message.narrowed {
         let id = topic_id_from(&topic.id)?;
-        restore.narrowed.insert(id, topic.replication_factor);
+        image.narrow_topics.insert(id, topic.replication_factor);
     }
     for origin in message.origins {
         let id = required_partition(origin.partition.as_ref())?;
@@ -459,7 +461,8 @@ fn restore_from(message: proto::Restore) -> Result<Restore, DecodeError> {
     for topic in message.skips_lost_manifests {
         restore.skips_lost_manifests.insert(topic_id_from(&topic)?);
     }
-    Ok(restore)
+    image.restore = restore;
+    Ok(())
 }
 
 /// The part of a snapshot for object storage. `None` for a cluster that has never used it.
@@ -471,7 +474,7 @@ pub(in crate::metadata) fn state_to(image: &Image) -> Option<proto::RemoteState>
         claim: image.claim.map(claim_to),
         last_backup: image.last_backup.map(backup_to),
         last_complete_backup: image.last_complete_backup.map(backup_to),
-        restore: (image.restore != Restore::default()).then(|| restore_to(&image.restore)),
+        restore: Some(restore_to(image)).filter(|it| *it != proto::Restore::default()),
         since_revision: image.since_revision,
         backup_check: image.backup_check.as_deref().map(check_to),
     };
@@ -494,7 +497,7 @@ pub(in crate::metadata) fn load_state(
         .map(check_from)
         .transpose()?
         .map(Arc::new);
-    image.restore = restore_from(message.restore.unwrap_or_default())?;
+    load_restore(image, message.restore.unwrap_or_default())?;
     image.since_revision = message.since_revision.min(image.index);
     Ok(())
 }

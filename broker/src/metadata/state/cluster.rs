@@ -88,6 +88,9 @@ impl State {
         if is_new(Capability::RandomProducerIds) {
             self.leave_low_producer_ids();
         }
+        if is_new(Capability::DefaultReplication) {
+            self.image.forget_implied_minimum();
+        }
         Ok(Outcome::Done)
     }
 

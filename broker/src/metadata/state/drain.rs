@@ -4,6 +4,7 @@
 use chronik_base::ids::{NodeId, TopicPartition};
 
 use super::State;
+use crate::metadata::capability::Capability;
 use crate::metadata::outcome::{Outcome, Refused};
 use crate::metadata::topology::Drain;
 
@@ -56,6 +57,9 @@ impl State {
                     "a reassignment that was just seen is refused only for its replicas: {why}"
                 ),
             }
+        }
+        if self.image.supports(Capability::DefaultReplication) {
+            self.widen_topics();
         }
         Ok(Outcome::Done)
     }

@@ -18,6 +18,7 @@ use super::command::{Command, DirectoryReport};
 use super::image::Image;
 use super::membership::VotingRole;
 use super::outcome::{Outcome, Refused};
+use super::replication::MinInsync;
 use super::topology::{Node, PartitionRegistration, Topic};
 
 mod cluster;
@@ -36,6 +37,7 @@ mod restore;
 mod security;
 mod stop;
 mod topics;
+mod widening;
 
 pub use cluster::PRODUCER_ID_BLOCK;
 pub(super) use reassignment::{can_complete_reassignment, can_roll_back};
@@ -139,6 +141,7 @@ impl State {
             Command::PrepareStop { node, epoch } => self.prepare_stop(node, epoch),
             Command::EndStop { node, epoch, as_of } => self.end_stop(node, epoch, as_of),
             Command::CreateTopic(topic) => self.create_topic(topic),
+            Command::CreateNarrowTopic(topic) => self.create_narrow_topic(topic),
             Command::DeleteTopic(id) => {
                 self.check_mirror_allows_deletion(id)?;
                 self.image.check_not_protected(id)?;
@@ -312,7 +315,7 @@ impl State {
     fn update_partition<T>(
         &mut self,
         id: TopicPartition,
-        update: impl FnOnce(&Image, usize, &mut PartitionRegistration) -> Result<T, Refused>,
+        update: impl FnOnce(&Image, MinInsync, &mut PartitionRegistration) -> Result<T, Refused>,
     ) -> Result<T, Refused> {
         let topic = self
             .image

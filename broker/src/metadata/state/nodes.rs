@@ -82,7 +82,7 @@ impl State {
             },
         );
         if is_new {
-            self.widen_restored_topics();
+            self.widen_topics();
         }
         Ok(Outcome::Registered(epoch))
     }

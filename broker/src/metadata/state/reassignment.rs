@@ -10,16 +10,21 @@ use crate::metadata::command::Move;
 use crate::metadata::election;
 use crate::metadata::image::Image;
 use crate::metadata::outcome::{Outcome, Refused};
+use crate::metadata::replication::MinInsync;
 use crate::metadata::topology::{PartitionRegistration, Reassignment};
 
 impl State {
     pub(super) fn begin_reassignments(&mut self, moves: Vec<Move>) -> Outcome {
-        Outcome::Partitions(
-            moves
-                .into_iter()
-                .map(|wanted| self.begin_reassignment(wanted))
-                .collect(),
-        )
+        let begin = |wanted: Move| {
+            let (id, replicas) = (wanted.partition, wanted.target.len());
+            let before = self.image.partition(&id).map(|it| it.target().len());
+            self.begin_reassignment(wanted)?;
+            if before > Some(replicas) {
+                self.keep_chosen_width(id.topic);
+            }
+            Ok(())
+        };
+        Outcome::Partitions(moves.into_iter().map(begin).collect())
     }
 
     pub(super) fn begin_reassignment(&mut self, wanted: Move) -> Result<(), Refused> {
@@ -129,7 +134,7 @@ fn begin(partition: &mut PartitionRegistration, target: Vec<NodeId>) {
 pub(in crate::metadata) fn can_complete_reassignment(
     image: &Image,
     partition: &PartitionRegistration,
-    min_insync: usize,
+    min_insync: MinInsync,
 ) -> bool {
     let target = partition.target();
     let stays = |member: &&NodeId| image.node(**member).is_some_and(|node| !node.stopping);
@@ -140,14 +145,14 @@ pub(in crate::metadata) fn can_complete_reassignment(
         .filter(stays)
         .count();
     partition.adding().all(|node| partition.isr.contains(&node))
-        && in_sync >= min_insync.min(target.len()).max(1)
+        && in_sync >= min_insync.of(target.len())
         && !image.removes_needed_copy(partition)
 }
 
 /// Whether `CancelReassignment` would succeed.
 pub(in crate::metadata) fn can_roll_back(
     partition: &PartitionRegistration,
-    min_insync: usize,
+    min_insync: MinInsync,
 ) -> bool {
     partition.reassignment.as_ref().is_some_and(|moving| {
         !moving.is_refill && can_cancel_reassignment(partition, &moving.original, min_insync)
@@ -159,14 +164,14 @@ pub(in crate::metadata) fn can_roll_back(
 fn can_cancel_reassignment(
     partition: &PartitionRegistration,
     original: &[NodeId],
-    min_insync: usize,
+    min_insync: MinInsync,
 ) -> bool {
     let in_sync = partition
         .isr
         .iter()
         .filter(|member| original.contains(member))
         .count();
-    if in_sync >= min_insync.min(original.len()).max(1) {
+    if in_sync >= min_insync.of(original.len()) {
         return true;
     }
     let nobody_eligible = partition.isr.is_empty() && partition.elr.is_empty();
@@ -183,7 +188,7 @@ fn can_cancel_reassignment(
 /// in the old one.
 fn finish_reassignment(
     image: &Image,
-    min_insync: usize,
+    min_insync: MinInsync,
     partition: &mut PartitionRegistration,
     replicas: Vec<NodeId>,
 ) {

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use chronik_base::ids::{LeaderEpoch, NodeId, PartitionIndex, TopicId, TopicPartition};
+use chronik_base::ids::{LeaderEpoch, PartitionIndex, TopicPartition};
 
 use super::State;
-use crate::metadata::command::{Move, NewTopic, TopicPlacement};
+use crate::metadata::capability::Capability;
+use crate::metadata::command::{NewTopic, TopicPlacement};
 use crate::metadata::outcome::{Outcome, Refused};
 use crate::metadata::remote::{LeaderRecovery, RemoteLog};
 use crate::metadata::restore::{Origin, RestoreCommand};
@@ -62,6 +63,8 @@ impl State {
         self.image
             .writable_timeline()
             .ok_or(Refused::WrongTimeline)?;
+        // The deleted topic may have had elections after the backup.
+        let leader_epoch = leader_epoch.max(self.image.first_epoch_for(&new.name));
         self.create_topic(new)?;
         for (partition, log) in logs {
             let id = TopicPartition { topic, ..partition };
@@ -81,8 +84,18 @@ impl State {
         });
         let partitions: Vec<_> = partitions.collect();
         created.partitions = partitions.into_iter().collect();
+        created.first_epoch = self.first_epoch_of_restored(leader_epoch);
         self.insert_topic(created);
         Ok(())
+    }
+
+    /// Nodes of earlier releases must come to the same state.
+    fn first_epoch_of_restored(&self, epoch: LeaderEpoch) -> LeaderEpoch {
+        if self.image.supports(Capability::FirstEpochs) {
+            epoch
+        } else {
+            LeaderEpoch::FIRST
+        }
     }
 
     fn finish_copy(
@@ -129,13 +142,13 @@ impl State {
         let topics = placements.iter().map(|it| self.restored_topic(it));
         for topic in topics.collect::<Result<Vec<_>, _>>()? {
             if let Some(unplaced) = self.image.restore.unplaced.remove(&topic.id) {
-                let narrowed = &mut self.image.restore.narrowed;
-                narrowed.insert(topic.id, unplaced.replication_factor);
+                let narrow = &mut self.image.narrow_topics;
+                narrow.insert(topic.id, unplaced.replication_factor);
                 self.insert_topic(topic);
             }
         }
         // A node may have registered since the proposer read the image.
-        self.widen_restored_topics();
+        self.widen_topics();
         Ok(Outcome::Done)
     }
 
@@ -145,7 +158,8 @@ impl State {
         if placement.assignment.len() != unplaced.partitions as usize {
             return Err(Refused::InvalidAssignment);
         }
-        let mut partitions = self.initial_registrations(&placement.assignment)?;
+        let mut partitions =
+            self.initial_registrations(&placement.assignment, unplaced.leader_epoch)?;
         for (index, partition) in (0..).zip(&mut partitions) {
             let id = TopicPartition {
                 topic: placement.topic,
@@ -161,39 +175,7 @@ impl State {
             id: placement.topic,
             name: Arc::clone(&unplaced.name),
             partitions: partitions.into_iter().collect(),
+            first_epoch: self.first_epoch_of_restored(unplaced.leader_epoch),
         })
-    }
-
-    /// Begins reassignments that bring the topics back to the replication factors of the backup, as
-    /// far as there are nodes. There is little to choose: such a topic is on all other nodes already.
-    pub(super) fn widen_restored_topics(&mut self) {
-        let nodes: Vec<NodeId> = self.image.nodes_for_replicas().map(|it| it.id).collect();
-        for (topic, wanted) in self.image.restore.narrowed.clone() {
-            for wider in self.wider_targets(topic, wanted as usize, &nodes) {
-                self.begin_reassignment(wider)
-                    .expect("the partition exists, and its target has distinct, registered nodes");
-            }
-            if nodes.len() >= wanted as usize {
-                self.image.restore.narrowed.remove(&topic);
-            }
-        }
-    }
-
-    fn wider_targets(&self, topic: TopicId, wanted: usize, nodes: &[NodeId]) -> Vec<Move> {
-        let topic = self.image.topic_by_id(topic);
-        let partitions = topic.into_iter().flat_map(|topic| topic.indexed());
-        let moves = partitions.filter_map(|(partition, registration)| {
-            let present = registration.target();
-            // Replicas stay assigned to a node that was unregistered by force.
-            let are_registered = present.iter().all(|&it| self.image.node(it).is_some());
-            let added = nodes.iter().filter(|node| !present.contains(node));
-            let target: Vec<_> = present.iter().chain(added).take(wanted).copied().collect();
-            (are_registered && target.len() > present.len()).then_some(Move {
-                partition,
-                target,
-                partition_epoch: None,
-            })
-        });
-        moves.collect()
     }
 }

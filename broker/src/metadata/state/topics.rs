@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chronik_base::ids::{NodeId, PartitionIndex, TopicId};
+use chronik_base::ids::{LeaderEpoch, NodeId, PartitionIndex, TopicId};
 
 use super::State;
+use crate::metadata::capability::Capability;
 use crate::metadata::command::{ConfigChange, NewTopic};
 use crate::metadata::election;
-use crate::metadata::image::{MAX_DELETED_TOPICS, MIN_INSYNC_REPLICAS};
+use crate::metadata::image::MAX_DELETED_TOPICS;
 use crate::metadata::outcome::{Outcome, Refused};
+use crate::metadata::replication::MIN_INSYNC_REPLICAS;
 use crate::metadata::topic_names;
 use crate::metadata::topology::{ConfigResource, PartitionRegistration, Topic};
 
@@ -22,16 +24,19 @@ impl State {
         {
             return Err(Refused::TopicExists);
         }
-        let partitions = self.initial_registrations(&new.assignment)?;
+        let first_epoch = self.image.first_epoch_for(&new.name);
+        let partitions = self.initial_registrations(&new.assignment, first_epoch)?;
         // A full cluster still needs its coordinators.
         if !topic_names::is_internal(&new.name) {
             self.image.check_room(&new.assignment)?;
         }
         let name: Arc<str> = new.name.into();
+        self.image.deleted_names.remove(&name);
         self.insert_topic(Topic {
             id: new.id,
             name: Arc::clone(&name),
             partitions: partitions.into_iter().collect(),
+            first_epoch,
         });
         if !new.configs.is_empty() {
             let settings: BTreeMap<String, String> = new.configs.into_iter().collect();
@@ -58,7 +63,10 @@ impl State {
         }
         self.image.restore.skips_lost.remove(&id);
         self.image.restore.skips_lost_manifests.remove(&id);
-        self.image.restore.narrowed.remove(&id);
+        self.image.narrow_topics.remove(&id);
+        if self.image.supports(Capability::FirstEpochs) {
+            self.image.remember_name(&topic);
+        }
         self.forget_mirror_topic(id);
         self.image.deleted_topics.push_back(id);
         if self.image.deleted_topics.len() > MAX_DELETED_TOPICS {
@@ -81,7 +89,7 @@ impl State {
         if topic.partitions.len() != existing.get() as usize {
             return Err(Refused::PartitionCountChanged);
         }
-        let mut added = self.initial_registrations(assignment)?;
+        let mut added = self.initial_registrations(assignment, topic.first_epoch)?;
         self.image.check_room(assignment)?;
         // Mirroring rule 20: a fence covers the whole topic.
         if let Some(fence) = topic.partitions.first().and_then(|it| it.write_fence()) {
@@ -95,6 +103,7 @@ impl State {
             id,
             name: Arc::clone(&topic.name),
             partitions,
+            first_epoch: topic.first_epoch,
         });
         Ok(Outcome::Done)
     }
@@ -102,6 +111,7 @@ impl State {
     pub(super) fn initial_registrations(
         &self,
         assignment: &[Vec<NodeId>],
+        leader_epoch: LeaderEpoch,
     ) -> Result<Vec<Arc<PartitionRegistration>>, Refused> {
         if assignment.is_empty() {
             return Err(Refused::InvalidAssignment);
@@ -114,7 +124,7 @@ impl State {
                 return Err(Refused::InvalidAssignment);
             }
             election::initial_registration(replicas, |node| self.image.candidate(node))
-                .map(Arc::new)
+                .map(|it| Arc::new(PartitionRegistration { leader_epoch, ..it }))
                 .ok_or(Refused::InvalidAssignment)
         };
         assignment.iter().map(registration).collect()

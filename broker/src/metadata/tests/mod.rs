@@ -2,6 +2,7 @@
 
 mod addresses;
 mod damage;
+mod defaults;
 mod degradation;
 mod directories;
 mod large_topics;

@@ -4,7 +4,7 @@
 use chronik_base::ids::{BrokerEpoch, LeaderEpoch, NodeId, TopicPartition};
 
 use crate::metadata::testing::{Cluster, ids, node};
-use crate::metadata::{Command, Drain, ElectionKind, Move, Outcome, Refused};
+use crate::metadata::{Command, Drain, ElectionKind, MinInsync, Move, Outcome, Refused};
 
 /// Five nodes, and a topic with one partition on the first three.
 fn orders(min_insync_replicas: u32) -> Cluster {
@@ -354,7 +354,11 @@ fn rule_10_a_move_to_fewer_replicas_that_lowers_the_minimum_empties_the_elr() {
     assert_eq!(cluster.reassign("pairs", &[3]), one(Ok(())));
     let moving = cluster.partition("pairs");
     assert_eq!(
-        (moving.minimum_isr(2), moving.isr, moving.elr),
+        (
+            moving.minimum_isr(MinInsync::Set(2)),
+            moving.isr,
+            moving.elr
+        ),
         (1, ids(&[0]), ids(&[])),
         "0 acknowledges alone"
     );
@@ -460,13 +464,16 @@ fn a_replica_that_is_added_does_not_raise_the_minimum_before_it_is_in_sync() {
     cluster.reassign("orders", &[0, 1]);
     let moving = cluster.partition("orders");
     assert_eq!(
-        moving.minimum_isr(2),
+        moving.minimum_isr(MinInsync::Set(2)),
         1,
         "one replica acknowledges as before"
     );
     cluster.set_isr("orders", &[0, 1]);
     assert_eq!(cluster.complete("orders"), Outcome::Done);
-    assert_eq!(cluster.partition("orders").minimum_isr(2), 2);
+    assert_eq!(
+        cluster.partition("orders").minimum_isr(MinInsync::Set(2)),
+        2
+    );
 }
 
 #[test]

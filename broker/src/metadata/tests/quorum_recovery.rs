@@ -5,8 +5,8 @@ use uuid::Uuid;
 
 use crate::metadata::testing::{Cluster, ids, node};
 use crate::metadata::{
-    Capability, ClaimState, ClusterVersion, Command, Node, Outcome, PartitionRisk, Refused, State,
-    VotingRole, generation_at, snapshot,
+    Capability, ClaimState, ClusterVersion, Command, MinInsync, Node, Outcome, PartitionRisk,
+    Refused, State, VotingRole, generation_at, snapshot,
 };
 
 /// The voters 0, 1 and 2, and the learner 3.
@@ -56,7 +56,10 @@ fn the_survivor_commits_alone_until_the_replacements_have_the_former_replicas() 
     let partition = cluster.partition("t");
     assert_eq!(partition.isr, ids(&[2]));
     assert_eq!(
-        (partition.minimum_isr(2), partition.unclean_epoch),
+        (
+            partition.minimum_isr(MinInsync::Set(2)),
+            partition.unclean_epoch
+        ),
         (1, None)
     );
     assert!(partition.leader_epoch > LeaderEpoch::new(100_000));
@@ -66,7 +69,7 @@ fn the_survivor_commits_alone_until_the_replacements_have_the_former_replicas() 
     cluster.set_isr("t", &[0, 1, 2]);
     assert_eq!(cluster.complete("t"), Outcome::Done);
     let partition = cluster.partition("t");
-    assert_eq!(partition.minimum_isr(2), 2);
+    assert_eq!(partition.minimum_isr(MinInsync::Set(2)), 2);
     assert_eq!(partition.replicas, ids(&[1, 0, 2]));
 }
 

@@ -195,7 +195,7 @@ fn nodes_that_register_late_bring_back_the_replication_factor() {
         assert_eq!(cluster.partition("t").target(), ids(target));
         assert_invariants(&cluster.image());
     }
-    assert!(cluster.image().restore.narrowed.is_empty());
+    assert!(cluster.image().narrow_topics.is_empty());
 }
 
 #[test]

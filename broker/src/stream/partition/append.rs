@@ -104,9 +104,12 @@ impl Partition {
             if let Some(mirror) = &state.mirror {
                 may_only_join = check_marks(&mirror.marks, &mut request)?;
             }
-            let has_minimum = state
-                .leader()
-                .is_some_and(|leader| leader.isr.has_minimum());
+            let has_minimum = state.leader().is_some_and(|leader| match request.origin {
+                AppendOrigin::Client | AppendOrigin::TransactionalClient { .. } => {
+                    leader.isr.has_minimum_for_clients()
+                }
+                _ => leader.isr.has_minimum(),
+            });
             if request.acks == Acks::All && !has_minimum {
                 return Err(PartitionError::NotEnoughReplicas);
             }
@@ -177,7 +180,7 @@ impl Partition {
                     } else if acks == Acks::None || reached >= end {
                         Ok(())
                     } else if acks == Acks::All
-                        && !leader.isr.has_minimum()
+                        && !leader.isr.has_minimum_for_clients()
                         && waiter.fails_below_minimum()
                     {
                         Err(PartitionError::NotEnoughReplicasAfterAppend)

@@ -20,7 +20,7 @@ impl Partition {
         state
             .awaiting_flush
             .take_reached(state.flushed_end, &mut due.acknowledged);
-        if !leader.isr.has_minimum() {
+        if !leader.isr.has_minimum_for_clients() {
             state
                 .awaiting_commit
                 .take_below_minimum(&mut due.below_minimum);

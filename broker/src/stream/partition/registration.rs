@@ -11,7 +11,7 @@ use super::high_watermark::DueWaiters;
 use super::role::{Doubts, NextRole, choose_role};
 use super::state::{FollowerRole, LeaderRole, ReplicaState, Role, StreamingSession};
 use crate::log::LogConfig;
-use crate::metadata::{PartitionRegistration, RemoteLog};
+use crate::metadata::{MinInsync, PartitionRegistration, RemoteLog};
 use crate::stream::ShrinkReason;
 use crate::stream::append_subscribers::AppendSubscribers;
 use crate::stream::isr::Isr;
@@ -22,16 +22,20 @@ static JOINS: RateLimitedLog = RateLimitedLog::new("followers that have joined a
 static DEPARTURES: RateLimitedLog = RateLimitedLog::new("followers that have left an ISR");
 
 impl Partition {
-    /// Applies changed settings of the topic. `minimum_isr` is the smallest ISR that may commit
-    /// records.
-    pub(in crate::stream) fn configure(&self, config: Arc<LogConfig>, minimum_isr: usize) {
+    /// Applies changed settings of the topic. `replicas` are the registration and `min.insync.replicas`.
+    pub(in crate::stream) fn configure(
+        &self,
+        config: Arc<LogConfig>,
+        replicas: Option<(&PartitionRegistration, MinInsync)>,
+    ) {
         let log_start = self.log.offsets().log_start;
         self.log.set_config(config);
         self.announce_log_start(log_start);
         let due = {
             let mut state = self.state.lock();
-            if let Some(leader) = state.leader_mut() {
-                leader.isr.set_minimum(minimum_isr);
+            if let Some((leader, (registration, min_insync))) = state.leader_mut().zip(replicas) {
+                leader.isr.set_minimum(registration.minimum_isr(min_insync));
+                (leader.isr).set_minimum_for_clients(registration.minimum_for_clients(min_insync));
             }
             self.advance_leader(&mut state)
         };
@@ -51,7 +55,7 @@ impl Partition {
         registration: &PartitionRegistration,
         remote: Option<&RemoteLog>,
         is_elected: bool,
-        min_insync: usize,
+        min_insync: MinInsync,
     ) -> Option<LeaderEpoch> {
         let epoch = registration.leader_epoch;
         let minimum_isr = registration.minimum_isr(min_insync);
@@ -99,6 +103,9 @@ impl Partition {
                 state.role = Role::Follower(FollowerRole { leader, streaming });
             }
             NextRole::Offline => drop(self.stand_by(&mut state, epoch, &mut due)),
+        }
+        if let Some(leader) = state.leader_mut() {
+            (leader.isr).set_minimum_for_clients(registration.minimum_for_clients(min_insync));
         }
         due.append(self.advance_leader(&mut state));
         state.validate(self.node, &self.log.offsets());

@@ -13,6 +13,7 @@ use crate::log::{
     AppendError, AppendOrigin, EndState, EpochEntry, FetchIsolation, LogConfig, LogListener,
     LogReadRequest, ReadError,
 };
+use crate::metadata::MinInsync;
 use crate::metadata::testing::InMemoryMetadata;
 use crate::metadata::{
     ClusterVersion, Command, MetadataPlane as _, PartitionRegistration, Reassignment,
@@ -96,12 +97,47 @@ fn acks_all_waits_for_every_member_of_the_isr_and_acks_1_for_none() {
     );
 }
 
+/// For a partition with two replicas.
+fn set_min_insync(partition: &Partition, minimum: usize) {
+    let replicas = (&registration(1, &[0, 1], &[0]), MinInsync::Set(minimum));
+    partition.configure(partition.log().config(), Some(replicas));
+}
+
+#[test]
+fn after_a_quorum_recovery_clients_need_the_minimum_and_coordinators_only_the_survivors() {
+    let node = TestNode::stepped();
+    let partition = node.partition("t");
+    let mut refill = registration(1, &[0, 1, 2], &[0]);
+    refill.reassignment = Some(Box::new(crate::metadata::Reassignment {
+        original: refill.isr.clone(),
+        target: refill.replicas.clone(),
+        is_refill: true,
+    }));
+    partition.register(&refill, None, true, MinInsync::Default);
+    assert!(matches!(
+        append(&partition, Acks::All, 1),
+        Err(PartitionError::NotEnoughReplicas)
+    ));
+    let isr = partition
+        .state
+        .lock()
+        .leader()
+        .expect("it leads")
+        .isr
+        .clone();
+    assert!(isr.has_minimum(), "what the survivor has is committed");
+
+    let lowered = Some((&refill, MinInsync::Set(1)));
+    partition.configure(partition.log().config(), lowered);
+    assert!(append(&partition, Acks::All, 1).is_ok());
+}
+
 #[test]
 fn too_small_an_isr_is_refused_before_the_append() {
     let node = TestNode::stepped();
     let partition = node.partition("t");
     lead(&partition, &registration(1, &[0, 1], &[0]));
-    partition.configure(partition.log().config(), 2);
+    set_min_insync(&partition, 2);
     assert!(matches!(
         append(&partition, Acks::All, 1),
         Err(PartitionError::NotEnoughReplicas)
@@ -715,13 +751,18 @@ fn txn_rule_1_a_coordinator_waits_through_a_small_isr_for_the_commit_or_another_
         node.flush();
         assert!(poll().is_pending());
         if is_deposed {
-            partition.register(&registration(2, &[0, 1], &[1]), None, false, 2);
+            partition.register(
+                &registration(2, &[0, 1], &[1]),
+                None,
+                false,
+                MinInsync::Set(2),
+            );
             assert!(matches!(
                 poll(),
                 Poll::Ready(Err(PartitionError::NotLeader))
             ));
         } else {
-            partition.configure(partition.log().config(), 1);
+            set_min_insync(&partition, 1);
             assert!(matches!(poll(), Poll::Ready(Ok(_))));
         }
     }

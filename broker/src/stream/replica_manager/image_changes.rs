@@ -8,7 +8,7 @@ use chronik_base::ids::{LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 use super::{LeadershipEvent, ReplicaManager, ReplicaMap, TopicReplicas};
 use crate::log::{LogConfig, LogError, RemoteBounds, RemovalReason};
 use crate::metadata::{
-    ConfigResource, Image, PartitionRegistration, RemoteLog, Topic, TopicChange,
+    ConfigResource, Image, MinInsync, PartitionRegistration, RemoteLog, Topic, TopicChange,
 };
 use crate::stream::Partition;
 
@@ -171,6 +171,8 @@ impl<'a> ImageChanges<'a> {
     fn apply_changed_settings(&self, before: &Image) {
         // A read-only restore has no retention.
         let mut all_topics = self.image.is_read_only_restore() != before.is_read_only_restore();
+        // The version decides the default of the minimum ISR.
+        all_topics |= self.image.cluster_version() != before.cluster_version();
         for resource in self.image.changed_configs(before) {
             match resource {
                 ConfigResource::Topic(name) => self.configure(name),
@@ -367,7 +369,7 @@ impl<'a> ImageChanges<'a> {
         &mut self,
         partition: &Arc<Partition>,
         registration: &PartitionRegistration,
-        min_insync: usize,
+        min_insync: MinInsync,
     ) {
         let (id, led_epoch) = (partition.id(), partition.led_epoch());
         let is_ended = self.replicas.ended_epochs.get(&id) == Some(&registration.leader_epoch);
@@ -448,10 +450,10 @@ impl<'a> ImageChanges<'a> {
         let min_insync = self.manager.settings.min_insync_replicas(self.image, topic);
         for partition in replicas.partitions.iter().flatten() {
             let registration = self.image.partition(&partition.id());
-            let minimum_isr = registration.map_or(min_insync, |registration| {
-                registration.minimum_isr(min_insync)
-            });
-            partition.configure(Arc::clone(&config), minimum_isr);
+            partition.configure(
+                Arc::clone(&config),
+                registration.map(|it| (&**it, min_insync)),
+            );
         }
     }
 }

@@ -809,8 +809,8 @@ impl TopicSettings for ProposingSettings {
         Arc::default()
     }
 
-    fn min_insync_replicas(&self, _image: &Image, _topic: &str) -> usize {
-        1
+    fn min_insync_replicas(&self, _image: &Image, _topic: &str) -> crate::metadata::MinInsync {
+        crate::metadata::MinInsync::Set(1)
     }
 }
 

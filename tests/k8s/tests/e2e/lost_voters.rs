@@ -142,6 +142,8 @@ fn the_survivor_of_three_brings_the_cluster_back_with_all_its_records() {
 
     run_command(&cluster, r#""suspend":false"#);
     wait_for_readiness(&cluster, SURVIVOR, true);
+    // The survivor alone is below the default minimum.
+    cluster.chronik(&["topic", "config", "t", "--set", "min.insync.replicas=1"]);
     produce(&cluster, 100..150);
     assert_eq!(consume(&cluster, "g"), records(50..150));
 

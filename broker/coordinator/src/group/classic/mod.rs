@@ -144,6 +144,8 @@ pub(crate) struct ClassicGroup {
     subscribed_topics: Option<BTreeSet<Arc<str>>>,
     /// Whether the log may have a record of the group.
     may_be_persisted: bool,
+    /// The last generation whose members may have positions from before a partition has diverged.
+    outdated_generation: Option<i32>,
 }
 
 impl ClassicGroup {
@@ -164,6 +166,7 @@ impl ClassicGroup {
             new_member_added: false,
             subscribed_topics: None,
             may_be_persisted: false,
+            outdated_generation: None,
         }
     }
 

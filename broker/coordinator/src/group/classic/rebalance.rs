@@ -27,6 +27,19 @@ impl ClassicGroup {
         }
     }
 
+    /// Ends the generation, because the members of the next one fetch their offsets again (rule same-records).
+    pub(crate) fn give_up_positions(&mut self, cx: &mut GroupContext<'_>) {
+        self.outdated_generation = Some(self.generation);
+        if self.state != ClassicGroupState::PreparingRebalance {
+            self.rebalance_or_complete_join(cx);
+        }
+    }
+
+    /// `generation` is that of a commit, and negative if no member has sent it.
+    pub(crate) fn has_old_positions(&self, generation: i32) -> bool {
+        generation >= 0 && Some(generation) <= self.outdated_generation
+    }
+
     /// Starts a rebalance: the group waits until all members have joined.
     pub(super) fn prepare_rebalance(&mut self, cx: &mut GroupContext<'_>) {
         if self.state == ClassicGroupState::CompletingRebalance {

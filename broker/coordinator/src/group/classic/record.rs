@@ -53,6 +53,7 @@ impl ClassicGroup {
             new_member_added: false,
             subscribed_topics: None,
             may_be_persisted: true,
+            outdated_generation: None,
         };
         group.subscribed_topics = group.compute_subscribed_topics();
         group

@@ -352,6 +352,13 @@ impl ModernGroup for ConsumerGroup {
         }
     }
 
+    fn member_lacks(&self, member_id: &str, topic: TopicId, partition: i32) -> bool {
+        self.members.get(member_id).is_some_and(|member| {
+            let (current, id) = (&member.current, (topic, partition));
+            !current.assigned.contains_key(&id) && !current.pending_revocation.contains_key(&id)
+        })
+    }
+
     fn validate_fetch(&self, member_id: Option<&str>, epoch: i32) -> Result<(), ErrorCode> {
         match member_id.and_then(|id| self.members.get(id)) {
             None => Err(ErrorCode::UnknownMemberId),

@@ -14,6 +14,7 @@ use std::any::Any;
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use chronik_base::ids::TopicId;
 use chronik_core::metadata::Image;
 use chronik_protocol::ErrorCode;
 use crc_fast::{CrcAlgorithm, Digest};
@@ -148,6 +149,12 @@ pub(crate) trait ModernGroup: Any + Debug + Send {
         committer: &Committer<'_>,
         offsets: &[(OffsetKey, CommittedOffset)],
     ) -> Result<(), ErrorCode>;
+
+    /// Whether this is a member that does not have the partition. It may still commit for it by name, if it had
+    /// that of a deleted topic.
+    fn member_lacks(&self, _member_id: &str, _topic: TopicId, _partition: i32) -> bool {
+        false
+    }
 
     /// Checks the member and the epoch of an OffsetFetch request.
     fn validate_fetch(&self, member_id: Option<&str>, epoch: i32) -> Result<(), ErrorCode>;

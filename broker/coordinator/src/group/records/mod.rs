@@ -23,7 +23,7 @@ mod tests;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_base::ids::TopicId;
+use chronik_base::ids::{LeaderEpoch, TopicId};
 
 use self::consumer::ConsumerGroupRecord;
 pub(crate) use self::mirror::{MirrorMark, MirrorRole};
@@ -38,6 +38,8 @@ use crate::runtime::LogRecord;
 const GROUP_KEY_VERSION: i16 = 2;
 /// The tag of the topic id in the value of an offset.
 const TOPIC_ID_TAG: u32 = 0;
+/// The tag of [`CommitEpochs`], which Kafka lacks. Readers skip tags that they don't know.
+const EPOCHS_TAG: u32 = 10_000;
 
 /// A committed offset, as in `OffsetCommitValue`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,6 +56,17 @@ pub struct CommittedOffset {
     pub expire_timestamp_ms: Option<i64>,
     /// The id that the topic had at the time of the commit.
     pub topic_id: Option<TopicId>,
+    /// Set by the shard for the commits of clients.
+    pub epochs: Option<CommitEpochs>,
+}
+
+/// What a coordinator knew about the partition when an offset was committed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CommitEpochs {
+    /// The partition's leader epoch.
+    pub commit: LeaderEpoch,
+    /// The same, or an earlier one if the consumer had its position from before a divergence.
+    pub position: LeaderEpoch,
 }
 
 #[cfg(any(test, feature = "testing"))]
@@ -67,6 +80,7 @@ impl CommittedOffset {
             commit_timestamp_ms: 0,
             expire_timestamp_ms: None,
             topic_id: None,
+            epochs: None,
         }
     }
 }
@@ -214,6 +228,12 @@ fn offset_value(value: &CommittedOffset) -> Bytes {
     out.i64(value.commit_timestamp_ms);
     if let Some(id) = value.topic_id {
         out.tagged_field(TOPIC_ID_TAG, |out| out.topic_id(id));
+    }
+    if let Some(epochs) = value.epochs {
+        out.tagged_field(EPOCHS_TAG, |out| {
+            out.i32(epochs.commit.get());
+            out.i32(epochs.position.get());
+        });
     }
     out.finish()
 }

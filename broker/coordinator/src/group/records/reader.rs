@@ -10,8 +10,8 @@ use super::mirror::{self, MirrorMark};
 use super::share::{self, ShareGroupRecord};
 use super::streams::{self, StreamsGroupRecord};
 use super::{
-    CommittedOffset, CoordinatorRecord, CoordinatorRecordError, GROUP_KEY_VERSION,
-    GroupMetadataValue, MemberMetadata, TOPIC_ID_TAG,
+    CommitEpochs, CommittedOffset, CoordinatorRecord, CoordinatorRecordError, EPOCHS_TAG,
+    GROUP_KEY_VERSION, GroupMetadataValue, MemberMetadata, TOPIC_ID_TAG,
 };
 use crate::record_codec::{ReadResult, RecordReader};
 
@@ -85,10 +85,17 @@ fn offset(reader: &mut RecordReader, version: i16) -> ReadResult<CommittedOffset
             None
         },
         topic_id: None,
+        epochs: None,
     };
     reader.tagged_fields(|tag, field| {
         if tag == TOPIC_ID_TAG {
             offset.topic_id = field.topic_id()?;
+        } else if tag == EPOCHS_TAG {
+            let mut epoch = || field.i32()?.try_into().map_err(|_| field.malformed());
+            offset.epochs = Some(CommitEpochs {
+                commit: epoch()?,
+                position: epoch()?,
+            });
         }
         Ok(())
     })?;

@@ -228,6 +228,7 @@ fn record() -> impl Strategy<Value = CoordinatorRecord> {
                     metadata,
                     commit_timestamp_ms,
                     expire_timestamp_ms,
+                    epochs: None,
                     topic_id: if old {
                         None
                     } else {

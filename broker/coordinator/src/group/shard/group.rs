@@ -124,6 +124,20 @@ impl Group {
         }
     }
 
+    /// Whether a member may have its position from before the partition has diverged (rule same-records).
+    pub(super) fn has_old_position(
+        &self,
+        committer: &Committer<'_>,
+        key: &OffsetKey,
+        value: &CommittedOffset,
+    ) -> bool {
+        match self {
+            Self::Classic(group) => group.has_old_positions(committer.epoch),
+            Self::Modern(group) => (value.topic_id)
+                .is_some_and(|id| group.member_lacks(committer.member_id, id, key.partition)),
+        }
+    }
+
     pub(super) fn validate_offset_deletion(&self) -> Result<(), ErrorCode> {
         match self {
             Self::Classic(group)

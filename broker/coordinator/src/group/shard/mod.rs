@@ -8,11 +8,13 @@
 //! - [`groups`], [`offsets`] and [`transactions`]: how it handles these requests
 //! - [`group`], [`modern`] and [`consumer`]: how it passes them to groups of each type
 //! - [`mirror`] and [`mirror_expiry`]: what it does for groups that a mirror includes
+//! - [`divergence`] and [`offset_expiry`]: when offsets lose their meaning, and when they go
 //! - [`limit`]: how it keeps within the memory for groups
 //! - [`writes`] and [`completion`]: what it writes to the log, and what happens afterwards
 
 mod completion;
 mod consumer;
+mod divergence;
 mod group;
 mod groups;
 mod limit;
@@ -31,11 +33,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_base::ids::{ProducerId, TopicId};
+use chronik_base::ids::ProducerId;
 use chronik_base::limit::{Charge, Limit};
 use chronik_base::record::TransactionResult;
 use chronik_config::Settings;
-use chronik_core::metadata::{Image, TopicChange};
+use chronik_core::metadata::Image;
 use chronik_protocol::ErrorCode;
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -49,7 +51,6 @@ pub use self::requests::{
     StableOffsets,
 };
 pub use self::share::ShareGroupRequest;
-use self::writes::delete_offsets;
 pub(crate) use self::writes::{LogWrite, WriteCompletion};
 use super::classic::{ClassicGroup, GroupContext};
 use super::consumer::ConsumerGroup;
@@ -161,9 +162,8 @@ impl GroupCoordinatorShard {
         }
     }
 
-    /// Starts the sessions of the loaded members, and deletes the offsets of topics that do not
-    /// exist any more.
-    pub fn finish_load(&mut self, now: CurrentTime, topic_exists: impl Fn(TopicId) -> bool) {
+    /// Starts the sessions of the loaded members.
+    pub fn finish_load(&mut self, now: CurrentTime) {
         self.groups
             .retain(|_, entry| entry.group.may_be_persisted() || !entry.offsets.is_empty());
         let ids: Vec<_> = self.groups.keys().cloned().collect();
@@ -174,17 +174,10 @@ impl GroupCoordinatorShard {
                     group.on_loaded(cx);
                 }
             });
-            let offsets = &mut self.get_or_create(id, now).offsets;
-            let keys =
-                offsets.keys_with(|value| value.topic_id.is_some_and(|topic| !topic_exists(topic)));
-            // A new topic may have the name, so no client may get them before the tombstones are
-            // written. That fails while the ISR is too small, as after a restore. The next load
-            // then tries again.
-            for key in &keys {
-                offsets.remove(key);
-            }
-            delete_offsets(&mut self.writes, id, keys);
         }
+        // The last coordinator may not have known that a partition has diverged.
+        let topics = self.groups.values().flat_map(|it| it.offsets.topics());
+        self.rebalance_outdated(&topics.cloned().collect(), now);
         self.schedule_expiration(now);
     }
 
@@ -256,6 +249,7 @@ impl GroupCoordinatorShard {
         };
         for (id, GroupEntry { group, offsets, .. }) in &self.groups {
             let state = (group.group_type(), group.state_name());
+            let offsets = offsets.of_existing_topics(&self.image);
             metrics.add_group(id, state, group.member_count(), offsets);
         }
         metrics
@@ -264,7 +258,7 @@ impl GroupCoordinatorShard {
     fn offset_metrics(&self, query: &OffsetMetricsQuery) -> OffsetMetrics {
         let mut metrics = OffsetMetrics::default();
         for (id, entry) in &self.groups {
-            metrics.add_group(id, &entry.offsets, query);
+            metrics.add_group(id, entry.offsets.of_existing_topics(&self.image), query);
         }
         metrics
     }
@@ -300,25 +294,16 @@ impl CoordinatorShard for GroupCoordinatorShard {
 
     fn on_loaded(&mut self, image: Arc<Image>, now: CurrentTime) {
         self.mirrored.set_mirrors(&image);
-        self.image = Arc::clone(&image);
-        self.finish_load(now, |topic| image.topic_by_id(topic).is_some());
+        self.image = image;
+        self.finish_load(now);
     }
 
-    fn on_new_image(&mut self, image: Arc<Image>, _: CurrentTime) {
-        let deleted = image
-            .changed_topics(&self.image)
-            .filter_map(|change| match change {
-                TopicChange::Deleted(topic) => Some(topic.name.clone()),
-                TopicChange::Created(_) | TopicChange::Changed { .. } => None,
-            });
-        let deleted: Vec<_> = deleted.collect();
+    fn on_new_image(&mut self, image: Arc<Image>, now: CurrentTime) {
         if !image.has_same_mirrors(&self.image) {
             self.mirrored.set_mirrors(&image);
         }
-        self.image = image;
-        if !deleted.is_empty() {
-            self.on_topics_deleted(&deleted);
-        }
+        let before = std::mem::replace(&mut self.image, image);
+        self.on_topics_changed(&before, now);
     }
 
     fn reject_write(request: GroupRequest, error: ErrorCode) -> Option<GroupRequest> {
@@ -362,6 +347,11 @@ impl CoordinatorShard for GroupCoordinatorShard {
             }
             GroupRequest::DeleteOffsets(group, keys, reply) => {
                 self.delete_offsets(&group, keys, reply);
+            }
+            GroupRequest::OverdueOffsets(reply) => respond(reply, self.overdue_partitions(now)),
+            GroupRequest::ExpireOffsets(records, reply) => {
+                self.expire_past_retention(&records, now);
+                respond(reply, ());
             }
             GroupRequest::Describe(group, reply) => respond(reply, self.describe(&group)),
             GroupRequest::List(reply) => respond(reply, self.list()),

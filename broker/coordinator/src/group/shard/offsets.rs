@@ -7,9 +7,7 @@ use chronik_protocol::ErrorCode;
 
 use super::group::Group;
 use super::requests::FetchedOffsets;
-use super::writes::{
-    LogWrite, OffsetDeleteResponse, WriteCompletion, delete_offsets, offset_deletion,
-};
+use super::writes::{LogWrite, OffsetDeleteResponse, WriteCompletion, offset_deletion};
 use super::{CommitOffsetsRequest, FetchOffsetsRequest, FetchingMember, GroupCoordinatorShard};
 use crate::group::modern::Committer;
 use crate::group::records::{CommittedOffset, OffsetKey};
@@ -28,7 +26,7 @@ impl GroupCoordinatorShard {
             generation,
             member_id,
             instance_id,
-            offsets,
+            mut offsets,
             supports_member_epoch,
         } = request;
         let committer = Committer {
@@ -68,8 +66,11 @@ impl GroupCoordinatorShard {
             ),
             None => (WriteKind::Deferred, None),
         };
+        let image = Arc::clone(&self.image);
         let entry = self.get_or_create(&id, now);
-        for (key, _) in &offsets {
+        for (key, value) in &mut offsets {
+            let is_from_before = entry.group.has_old_position(&committer, key, value);
+            value.note_epochs(&image, key, entry.offsets.get(key), is_from_before);
             entry.offsets.add_pending_commit(key, transaction);
         }
         let record =
@@ -98,19 +99,18 @@ impl GroupCoordinatorShard {
     pub(super) fn fetch_offsets(&self, request: FetchOffsetsRequest) -> FetchedOffsets {
         match request {
             FetchOffsetsRequest::All { group } => {
-                let offsets = self
-                    .groups
-                    .get(&group)
-                    .into_iter()
-                    .flat_map(|entry| entry.offsets.iter());
-                offsets
-                    .map(|(key, value)| (key.clone(), Some(value.clone())))
-                    .collect()
+                let entry = self.groups.get(&group).into_iter();
+                let offsets = entry.flat_map(|entry| {
+                    entry.offsets.iter().filter_map(|(key, _)| {
+                        Some((key.clone(), Some(entry.visible_offset(&self.image, key)?)))
+                    })
+                });
+                offsets.collect()
             }
             FetchOffsetsRequest::Some { group, keys } => {
-                let offsets = self.groups.get(&group).map(|entry| &entry.offsets);
+                let entry = self.groups.get(&group);
                 let with_offset = |key: OffsetKey| {
-                    let value = offsets.and_then(|offsets| offsets.get(&key)).cloned();
+                    let value = entry.and_then(|entry| entry.visible_offset(&self.image, &key));
                     (key, value)
                 };
                 keys.into_iter().map(with_offset).collect()
@@ -148,12 +148,5 @@ impl GroupCoordinatorShard {
         let response = OffsetDeleteResponse { errors, reply };
         self.writes
             .push(offset_deletion(id, deleted, Some(response)));
-    }
-
-    pub fn on_topics_deleted(&mut self, topics: &[Arc<str>]) {
-        for (id, entry) in &self.groups {
-            let keys = topics.iter().flat_map(|it| entry.offsets.keys_of_topic(it));
-            delete_offsets(&mut self.writes, id, keys.collect());
-        }
     }
 }

@@ -3,11 +3,13 @@
 
 use std::sync::Arc;
 
+use chronik_base::ids::TopicPartition;
 use chronik_base::limit::Client;
 use chronik_core::log::Verification;
 use chronik_protocol::ErrorCode;
 
 use super::mirror::MirrorRequest;
+use super::offset_expiry::PartitionRecords;
 use super::share::ShareGroupRequest;
 use crate::group::classic::{
     GroupDescription, HeartbeatRequest, JoinRequest, JoinResponse, LeaveRequest, LeaveResponse,
@@ -113,6 +115,10 @@ pub enum GroupRequest {
         Vec<OffsetKey>,
         Reply<Result<Vec<ErrorCode>, ErrorCode>>,
     ),
+    /// The partitions with offsets that would expire if their groups had read everything.
+    OverdueOffsets(Reply<Vec<TopicPartition>>),
+    /// Expires them where that is so.
+    ExpireOffsets(Arc<PartitionRecords>, Reply<()>),
     Describe(Arc<str>, Reply<Result<GroupDescription, GroupError>>),
     List(Reply<Vec<ListedGroup>>),
     DeleteGroup(Arc<str>, Reply<ErrorCode>),

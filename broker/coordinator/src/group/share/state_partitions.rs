@@ -94,14 +94,17 @@ impl ShareGroup {
             return None;
         }
         let initialized = &self.state_partitions.initialized;
+        let names: BTreeSet<_> = initialized.values().map(|(name, _)| name).collect();
         let missing: StartOffsets = (self.subscribed_topics().into_iter())
             .filter_map(|name| cx.image.topic(name))
             .flat_map(|topic| partitions_of(topic))
             .filter(|id| !contains(initialized, id))
-            // The group must not miss the first records of a partition that is added to its topic.
+            // The group must not miss the first records of a partition that is added to its topic, or
+            // of a topic that takes the name of its topic.
             .map(|id| {
-                let is_added = initialized.contains_key(&id.topic);
-                (id, is_added.then_some(Offset::FIRST))
+                let name = cx.image.topic_by_id(id.topic).map(|it| &it.name);
+                let is_known = name.is_some_and(|name| names.contains(name));
+                (id, is_known.then_some(Offset::FIRST))
             })
             .collect();
         if !missing.is_empty() {
@@ -159,9 +162,15 @@ impl ShareGroup {
     ) -> Result<StateChange, GroupError> {
         // The share coordinator drops the state of deleted topics by itself.
         let deleted: BTreeSet<_> = cx.image.deleted_topics().collect();
-        for topics in [&mut next.initializing, &mut next.initialized] {
-            topics.retain(|id, _| !deleted.contains(id));
-        }
+        next.initializing.retain(|id, _| !deleted.contains(id));
+        // The name stays until the members have the topic that takes it.
+        let (subscribed, known) = (self.subscribed_topics(), &self.state_partitions.initialized);
+        next.initialized.retain(|id, (name, _)| {
+            let successor = cx.image.topic(name);
+            !deleted.contains(id)
+                || (subscribed.contains(&**name)
+                    && successor.is_none_or(|it| !known.contains_key(&it.id)))
+        });
         for id in initializations
             .keys()
             .filter(|id| !contains(&next.initialized, id))

@@ -180,6 +180,25 @@ fn a_further_partition_of_a_known_topic_is_read_from_its_beginning() {
 }
 
 #[test]
+fn a_topic_that_is_created_again_is_read_from_its_beginning() {
+    let mut test = TestGroup::new();
+    assert!(test.heartbeat("a", 0, Some("t")).is_ok());
+    test.finish(true);
+    let deleted = test.context.cluster.first_partition_of("t").topic;
+    (test.context.cluster).done(chronik_core::metadata::Command::DeleteTopic(deleted));
+    // Another change of the state, and one that fails, must not forget the name.
+    assert!(test.heartbeat("b", 0, Some("u")).is_ok());
+    test.finish(true);
+    test.context.cluster.create("t", 3, &[&[0]], 1);
+    for has_succeeded in [false, true] {
+        assert!(test.heartbeat("a", 0, Some("t")).is_ok());
+        test.finish(has_succeeded);
+    }
+    let created = test.context.cluster.first_partition_of("t");
+    assert_eq!(test.stored.get(&created), Some(&Some(Offset::FIRST)));
+}
+
+#[test]
 fn nobody_joins_during_a_reset() {
     let mut test = TestGroup::new();
     let first = test.context.cluster.first_partition_of("t");

@@ -2,6 +2,7 @@
 
 mod classic;
 mod consumer;
+mod divergence;
 mod mirroring;
 mod model;
 mod offsets;
@@ -98,7 +99,7 @@ impl Harness {
             queue: VecDeque::new(),
             restarts: 0,
         };
-        harness.shard.finish_load(now, |_| true);
+        harness.shard.finish_load(now);
         harness
     }
 
@@ -114,7 +115,7 @@ impl Harness {
             assert_eq!(read, record);
             self.shard.load_record(read, self.now);
         }
-        self.shard.finish_load(self.now, |_| true);
+        self.shard.finish_load(self.now);
         self.flush();
     }
 
@@ -340,7 +341,8 @@ fn commit(
         metadata: "".into(),
         commit_timestamp_ms: now.wall_ms,
         expire_timestamp_ms: None,
-        topic_id: TopicId::from_bytes([7; 16]),
+        topic_id: None,
+        epochs: None,
     };
     CommitOffsetsRequest {
         group: group.into(),

@@ -1,5 +1,7 @@
 //! Committed offsets, their expiration, and groups without members.
 
+use chronik_core::metadata::Command;
+
 use super::*;
 
 const WEEK: Duration = Duration::from_hours(7 * 24);
@@ -195,13 +197,16 @@ impl Harness {
 }
 
 #[test]
-fn offsets_are_deleted_with_their_topic() {
+fn offsets_without_a_topic_id_are_deleted_with_their_topic() {
     let mut h = Harness::new();
+    h.cluster.create("t", 1, &[&[0]], 1);
+    h.shard.on_new_image(h.cluster.image(), h.now);
     h.commit("g", -1, "", 1).expect("committed");
     let request = commit("g", -1, "", "u", 2, h.now);
     response(h.send_and_flush(|reply| GroupRequest::CommitOffsets(request, reply)))
         .expect("committed");
-    h.shard.on_topics_deleted(&["t".into()]);
+    h.cluster.done(Command::DeleteTopic(Cluster::topic_id(1)));
+    h.shard.on_new_image(h.cluster.image(), h.now);
     h.flush();
     assert_eq!(
         (h.committed("g", "t"), h.committed("g", "u")),
@@ -212,35 +217,6 @@ fn offsets_are_deleted_with_their_topic() {
         (h.committed("g", "t"), h.committed("g", "u")),
         (None, Some(2))
     );
-}
-
-#[test]
-fn a_load_deletes_the_offsets_of_topics_that_do_not_exist_any_more() {
-    let mut h = Harness::new();
-    h.commit("g", -1, "", 1).expect("committed");
-    let mut shard = shard(&h.options, &h.settings, 9);
-    for record in &h.log {
-        shard.load_record(record.clone(), h.now);
-    }
-    shard.finish_load(h.now, |_| false);
-    h.shard = shard;
-    h.flush();
-    assert_eq!(h.committed("g", "t"), None);
-    assert_eq!(h.state("g"), "none", "nothing is left of the group");
-}
-
-#[test]
-fn the_offsets_of_a_deleted_topic_are_gone_after_a_load_even_if_no_tombstone_can_be_written() {
-    let mut h = Harness::new();
-    h.commit("g", -1, "", 1).expect("committed");
-    h.shard = shard(&h.options, &h.settings, 9);
-    for record in &h.log {
-        h.shard.load_record(record.clone(), h.now);
-    }
-    h.shard.finish_load(h.now, |_| false);
-    h.queue.extend(h.shard.take_writes());
-    h.fail(WriteError::Unavailable);
-    assert_eq!(h.committed("g", "t"), None);
 }
 
 #[test]

@@ -84,6 +84,7 @@ pub(super) struct ShareCoordinatorShard {
     /// The highest of all share partitions. So a group that is deleted and created again does not
     /// get a state epoch that a leader still uses.
     last_state_epoch: StateEpoch,
+    image: Option<Arc<Image>>,
     writes: Vec<LogWrite<ShareRecord, Completion>>,
 }
 
@@ -93,6 +94,7 @@ impl ShareCoordinatorShard {
             updates_per_snapshot,
             partitions: BTreeMap::new(),
             last_state_epoch: StateEpoch::NONE,
+            image: None,
             writes: Vec::new(),
         }
     }
@@ -109,11 +111,18 @@ impl ShareCoordinatorShard {
             let current = stored.filter(|it| it.current.state_epoch == state_epoch);
             current.ok_or(ErrorCode::FencedStateEpoch)
         };
+        // A start offset that is chosen now refers to the records that the partition has now.
+        let partition = self
+            .image
+            .as_ref()
+            .and_then(|it| it.partition(&key.partition));
+        let leader_epoch =
+            (stored.map(|it| it.current.leader_epoch)).max(partition.map(|it| it.leader_epoch));
         let initial = |start_offset| {
             ShareValue::Snapshot(ShareSnapshot {
                 snapshot_epoch: stored.map_or(0, |it| it.current.snapshot_epoch.wrapping_add(1)),
                 state_epoch: self.last_state_epoch.next(),
-                leader_epoch: stored.map_or(LeaderEpoch::FIRST, |it| it.current.leader_epoch),
+                leader_epoch: leader_epoch.unwrap_or(LeaderEpoch::FIRST),
                 create_timestamp_ms: now.wall_ms,
                 write_timestamp_ms: now.wall_ms,
                 state: ShareState::starting_at(start_offset),
@@ -278,6 +287,7 @@ impl CoordinatorShard for ShareCoordinatorShard {
                 image.topic_by_id(topic).is_none() && image.deleted_topics().any(|id| id == topic);
             is_deleted.then_some(ShareValue::Tombstone)
         });
+        self.image = Some(image);
     }
 
     fn handle(&mut self, request: ShareRequest, now: CurrentTime) {

@@ -363,6 +363,13 @@ fn check_partition(
     if fetch.fetch_offset >= end.get() && !partition.receives_records() {
         return Err(PartitionError::NotLeader);
     }
+    // Only the leader knows that an offset does not exist. A follower may still be copying the log, and a
+    // consumer that took its word would reset its position.
+    let is_missing = fetch.fetch_offset < offsets.log_start.get()
+        || (fetch.fetch_offset > offsets.log_end.get() && !partition.is_mirror());
+    if is_missing {
+        partition.check_leader(None)?;
+    }
     if let Ok(last_epoch) = LeaderEpoch::try_from(fetch.last_fetched_epoch) {
         let diverging = partition.diverging_epoch(last_epoch, fetch.fetch_offset)?;
         data.diverging_epoch = diverging.map(|(epoch, end)| (epoch.get(), end.get()));

@@ -25,6 +25,7 @@ use self::delayed_fetch::{DelayedFetch, FetchParams, check_epoch};
 use self::preferred_replica::RackAwareReplicaSelector;
 use self::targets::{FetchTargets, unreadable};
 use crate::RequestContext;
+use crate::common::missed_records::{note_in_range, note_out_of_range};
 use crate::common::partition_reads::PartitionReader;
 use crate::common::replica_lookup::current_leader;
 use crate::session::{FetchConditions, IdlePartitions, MAX_IDLE_AGE, OrderedFetch};
@@ -223,11 +224,18 @@ fn add_idle_partitions(
     }
 }
 
-/// Counts what was read of each target, for its topic and for the client.
+/// Counts what was read of each target, for its topic and for the client, and notes lost positions.
 fn count_requests(context: &RequestContext, targets: &FetchTargets<'_>, read: &FetchedPartitions) {
     for (target, (_, data)) in targets.found.iter().zip(read) {
         if let Ok(partition) = &target.replica {
             count_request(partition, data);
+            match data.error {
+                ErrorCode::None => note_in_range(&context.session, partition),
+                ErrorCode::OffsetOutOfRange => {
+                    note_out_of_range(context, partition, target.requested.fetch.fetch_offset);
+                }
+                _ => {}
+            }
             if let Some(tracker) = &context.session.tracker {
                 tracker.fetched(partition.topic(), data.size());
             }

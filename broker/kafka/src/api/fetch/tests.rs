@@ -1,6 +1,7 @@
 //! Tests Fetch with a real log and WAL. The test decides when the WAL is flushed.
 
 mod idle;
+mod lost_positions;
 
 use std::sync::Arc;
 

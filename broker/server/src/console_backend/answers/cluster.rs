@@ -8,7 +8,7 @@ use chronik_console::facts::{
     RaftRole, Reassignment,
 };
 use chronik_core::log::{DirState, LogDir};
-use chronik_core::metadata::{self, Membership as _, PartitionRegistration, VotingRole};
+use chronik_core::metadata::{self, Membership as _, MinInsync, PartitionRegistration, VotingRole};
 
 use crate::admin::damage::{damaged_partitions, lacks_intact_copy};
 use crate::admin::proto::DamageState;
@@ -120,7 +120,7 @@ fn damage(rights: &Rights<'_>) -> Vec<Damage> {
 fn count_partition(
     counts: &mut PartitionCounts,
     partition: &PartitionRegistration,
-    min_insync: usize,
+    min_insync: MinInsync,
 ) {
     counts.total += 1;
     counts.reassigning += u32::from(partition.reassignment.is_some());
@@ -134,7 +134,8 @@ fn count_partition(
     let is_missing =
         |node| !partition.isr.contains(node) && !partition.adding().any(|it| it == *node);
     counts.under_replicated += u32::from(partition.replicas.iter().any(is_missing));
-    counts.under_min_isr += u32::from(partition.isr.len() < partition.minimum_isr(min_insync));
+    counts.under_min_isr +=
+        u32::from(partition.isr.len() < partition.minimum_for_clients(min_insync));
     counts.not_preferred += u32::from(!partition.is_led_by_preferred());
 }
 

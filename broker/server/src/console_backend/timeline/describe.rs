@@ -229,7 +229,7 @@ fn of_partitions(command: &Command, changes: &PartitionChanges) -> Option<Event>
 fn of_topic(command: &Command, before: &Image) -> Option<Event> {
     let name = |id| Some(before.topic_by_id(id)?.name.to_string());
     let (kind, topic, what) = match command {
-        Command::CreateTopic(topic) => {
+        Command::CreateTopic(topic) | Command::CreateNarrowTopic(topic) => {
             let what = format!(
                 "was created with {}",
                 partitions(topic.assignment.len() as u32)

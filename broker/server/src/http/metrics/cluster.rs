@@ -181,7 +181,7 @@ fn encode_replicas(
         .count();
     let is_under_min_isr = |replica: &&Arc<Partition>| {
         let min_insync = broker.settings.min_insync_replicas(image, replica.topic());
-        registration(replica).is_some_and(|it| it.isr.len() < it.minimum_isr(min_insync))
+        registration(replica).is_some_and(|it| it.isr.len() < it.minimum_for_clients(min_insync))
     };
     let max_timeout_ms = broker.settings.broker(image).transaction_max_timeout_ms;
     let late_after = Duration::from_millis(max_timeout_ms as u64) + ABORT_GRACE;

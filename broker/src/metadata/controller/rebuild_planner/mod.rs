@@ -26,6 +26,7 @@ use crate::metadata::command::Move;
 use crate::metadata::heartbeat::FullDisks;
 use crate::metadata::image::Image;
 use crate::metadata::rebuild::{Rebuild, RebuildCommand, RebuildOptions};
+use crate::metadata::replication::MinInsync;
 use crate::metadata::state::{can_complete_reassignment, can_roll_back};
 use crate::metadata::topology::PartitionRegistration;
 
@@ -240,7 +241,9 @@ fn free_slots(image: &Image) -> usize {
     MAX_MOVES.saturating_sub(copying.count())
 }
 
-fn min_insync(image: &Image, id: &TopicPartition) -> usize {
+fn min_insync(image: &Image, id: &TopicPartition) -> MinInsync {
     let topic = image.topic_by_id(id.topic);
-    topic.map_or(1, |topic| image.min_insync_replicas(&topic.name))
+    topic.map_or(MinInsync::Default, |topic| {
+        image.min_insync_replicas(&topic.name)
+    })
 }

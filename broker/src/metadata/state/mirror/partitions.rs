@@ -51,7 +51,7 @@ impl State {
         }
         self.update_partitions_of(id, |index, partition| {
             if let Some(added) = index.checked_sub(first) {
-                partition.leader_epoch = epochs[added];
+                partition.leader_epoch = partition.leader_epoch.max(epochs[added]);
                 partition.change_marks(|marks| marks.is_mirror = true);
             }
         })

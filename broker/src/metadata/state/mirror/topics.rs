@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronik_base::ids::{PartitionIndex, TopicId};
+use chronik_base::ids::{LeaderEpoch, PartitionIndex, TopicId};
 
 use crate::metadata::command::ConfigChange;
 use crate::metadata::mirror::{
@@ -98,6 +98,10 @@ impl State {
             let id = new.topic.id;
             check_mirrorable(&new.topic.name)?;
             self.create_topic(new.topic)?;
+            // Its records have the epochs of the source, which say nothing about a deleted topic here.
+            let mut created = Topic::clone(&self.image.topics_by_id[&id]);
+            created.first_epoch = LeaderEpoch::FIRST;
+            self.insert_topic(created);
             self.begin_mirror_partitions(id, PartitionIndex::FIRST, &new.leader_epochs)?;
             self.add_mirror_topic(mirror, id, new.source_id);
         }
