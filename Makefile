@@ -53,7 +53,7 @@ screenshots: test-binary ## pictures of every page of the web console, into targ
 	tests/console/run screenshots target/screenshots
 
 # Its own profile: the runtime's draws can be seeded only by what Tokio calls unstable.
-sim: ## run SEEDS (default 1) seeds of the simulated cluster from SEED (default: a fresh one) on; COORDINATORS=1: with transactions and groups; ABSENCES=1: with nodes that are away for long; STORE=1: with object storage and a restore; MIRRORS=1: with two clusters that mirror each other; DAMAGE=1: with damaged files; ACCIDENTS=1: with careless moves of data directories
+sim: ## run SEEDS (default 1) seeds of the simulated cluster from SEED (default: a fresh one) on; COORDINATORS=1: with transactions and groups; ABSENCES=1: with nodes that are away for long; STORE=1: with object storage and a restore; RECREATIONS=1: with a topic that is replaced under its consumers; MIRRORS=1: with two clusters that mirror each other; DAMAGE=1: with damaged files; ACCIDENTS=1: with careless moves of data directories
 	RUSTFLAGS="--cfg tokio_unstable" SEED=$(SEED) SEEDS=$(SEEDS) $(CARGO) test -j$(JOBS) --profile sim \
 		-p chronik-sim --lib tests::by_hand -- --exact --ignored --nocapture
 

@@ -58,6 +58,10 @@ pub enum PlantedBug {
     ConfirmedBeforeStored,
     /// A share partition stores a start offset beyond records that members hold.
     StartPassesHeldRecords,
+    /// A topic that takes the name of a deleted one begins at leader epoch 0.
+    EpochsBeginAgain,
+    /// A coordinator takes a member's commit for a position in the topic that has replaced the member's.
+    LateCommitCounts,
     /// An upload is committed although its leader epoch has ended.
     UploadWithoutEpochCheck,
     /// A leader uploads records above the last stable offset.

@@ -474,7 +474,6 @@ impl Machine {
             ("seeds", seeds.join(",")),
             ("replica.lag.time.max.ms", scenario.lag_max_ms.to_string()),
             ("num.replica.fetchers", scenario.live_lanes.to_string()),
-            ("min.insync.replicas", scenario.min_insync.to_string()),
             scenario.disk_faults.setting(),
             ("log.retention.check.interval.ms", "1000".to_owned()),
             ("log.cleaner.backoff.ms", "500".to_owned()),
@@ -486,6 +485,7 @@ impl Machine {
         let coordinators = scenario.coordinators.iter();
         let settings =
             (settings.into_iter()).chain(coordinators.flat_map(CoordinatorPlan::settings));
+        let settings = settings.chain(scenario.min_insync_setting());
         let settings = settings.chain(scenario.health.settings());
         let settings = settings.chain(scenario.expiry_settings());
         let settings = settings.chain(scenario.damage_settings());

@@ -5,6 +5,7 @@
 //! the run that found a bug. So new options are drawn after all others, from random numbers of
 //! their own, and each earlier version of the scenario stays available.
 
+use chronik_core::metadata::MinInsync;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
@@ -322,6 +323,14 @@ impl Scenario {
             sequence.prepare(self, &mut rng);
         }
         self.live_lanes = one_of(&mut rng, [1, 1, 2, 4]);
+    }
+
+    /// `min.insync.replicas`, unless the default gives all topics of the run its value.
+    pub(super) fn min_insync_setting(&self) -> Option<(&'static str, String)> {
+        let planned = self.topics.iter().map(|topic| topic.replicas);
+        let mut replicas = planned.chain([self.nodes as usize]);
+        let is_default = replicas.all(|it| MinInsync::Default.value(it) == self.min_insync);
+        (!is_default).then(|| ("min.insync.replicas", self.min_insync.to_string()))
     }
 
     /// The smallest `min.insync.replicas` that an administrator can set. It is 2 if a disk can be

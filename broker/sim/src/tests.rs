@@ -114,6 +114,7 @@ fn report(seed: u64, scenario: ScenarioVersion, violation: &str, last_notes: &st
         Some(_) if scenario.damage.is_some() => " COORDINATORS=1 DAMAGE=1",
         Some(_) => " COORDINATORS=1",
         None if scenario.has_key_writers => " ABSENCES=1",
+        None if scenario.store.as_ref().is_some_and(|it| it.has_recreations) => " RECREATIONS=1",
         None if scenario.store.is_some() => " STORE=1",
         None if scenario.mirrors.is_some() => " MIRRORS=1",
         None if scenario.has_accidents() => " ACCIDENTS=1",
@@ -343,6 +344,8 @@ fn selected_scenario() -> ScenarioVersion {
         Scenario::with_absences
     } else if number("STORE") == Some(1) {
         Scenario::with_store
+    } else if number("RECREATIONS") == Some(1) {
+        Scenario::with_recreations
     } else if number("MIRRORS") == Some(1) {
         Scenario::with_mirrors
     } else if number("DAMAGE") == Some(1) {

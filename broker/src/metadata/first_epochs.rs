@@ -43,6 +43,10 @@ impl Image {
 
     /// The epoch in which a new topic with this name begins.
     pub(super) fn first_epoch_for(&self, name: &str) -> LeaderEpoch {
+        #[cfg(any(test, feature = "testing"))]
+        if crate::planted_bugs::is_planted(crate::planted_bugs::PlantedBug::EpochsBeginAgain) {
+            return LeaderEpoch::FIRST;
+        }
         let deleted = self.deleted_names.get(name);
         deleted.map_or(LeaderEpoch::FIRST, |it| it.next_epoch)
     }

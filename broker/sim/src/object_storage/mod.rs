@@ -15,6 +15,7 @@
 //! - `restore`: the new cluster at the end of each run
 //! - `drills`: further restores from its backups
 //! - `damaged_restore`: its first seconds, if the backup lacks objects
+//! - `recreations`: runs of another kind, in which a topic is replaced under its consumers
 
 mod backups;
 mod bucket;
@@ -28,6 +29,7 @@ mod losses;
 mod lost_ends;
 mod plan;
 mod reader;
+mod recreations;
 mod reference_log;
 mod restore;
 mod tests;
@@ -80,6 +82,9 @@ struct Workload {
 /// Runs the load and the faults on a cluster that has formed, restores it, and checks both.
 pub(super) async fn run(cluster: &Arc<Cluster>) -> Result<(), String> {
     let source = Workload::new(cluster, None);
+    if source.plan().has_recreations {
+        return source.run_recreations().await;
+    }
     let both = async {
         let _clients = source.run_source().await?;
         source.has_successor.store(true, Ordering::Relaxed);

@@ -13,7 +13,7 @@ use crate::scenario::{CleanupPolicy, Fault, Scenario, TopicPlan, one_of};
 
 /// Has `remote.storage.enable=true`, at least when it is created.
 pub(super) const TIERED_TOPIC: &str = "tiered";
-const PLAIN_TOPIC: &str = "plain";
+pub(super) const PLAIN_TOPIC: &str = "plain";
 const COMPACTED_TOPIC: &str = "table";
 const SEGMENT_MS: u32 = 400;
 
@@ -100,6 +100,8 @@ pub(crate) struct StorePlan {
     pub(super) losses: Losses,
     pub(super) transactional_writers: u64,
     pub(super) restore: RestorePlan,
+    /// Whether the load is that of `recreations`.
+    pub(crate) has_recreations: bool,
 }
 
 impl StorePlan {
@@ -153,6 +155,7 @@ impl StorePlan {
             pack_min_uploads: usize::MAX,
             transactional_writers: one_of(rng, [1, 2]),
             restore: RestorePlan::draw(rng),
+            has_recreations: false,
         }
     }
 
@@ -266,6 +269,9 @@ impl StorePlan {
         let mut settings = vec![("chronik.remote.url", "file:///simulated".to_owned())];
         settings.extend(numbers.map(|(name, value)| (name, value.to_string())));
         settings.extend(switches.map(|(name, value)| (name, value.to_string())));
+        if self.has_recreations {
+            settings.push(("group.initial.rebalance.delay.ms", "0".to_owned()));
+        }
         settings
     }
 
@@ -411,6 +417,42 @@ impl Scenario {
         scenario.store = Some(plan);
         scenario.draw_wrong_clock(seed);
         scenario
+    }
+
+    /// The scenario of a seed in which a topic is created again and restored under its consumers.
+    pub(crate) fn with_recreations(seed: u64) -> Self {
+        let rng = &mut SmallRng::seed_from_u64(seed ^ 0x2ec2_ea7e);
+        let plan = StorePlan {
+            is_backup_enabled: true,
+            backup_retention_ms: 60_000,
+            retention: Retention::Forever,
+            unclean_topics: Vec::new(),
+            faults: Vec::new(),
+            has_recreations: true,
+            ..StorePlan::draw(rng)
+        };
+        let mut faults = FAULTS_OF_RESTORE.to_vec();
+        faults.retain(|_| rng.random_bool(0.4));
+        faults.push(Fault::PreferredLeaders);
+        Self {
+            nodes: 3,
+            voters: 3,
+            min_insync: 2,
+            lag_max_ms: 1_000,
+            topics: vec![TopicPlan {
+                name: PLAIN_TOPIC.to_owned(),
+                partitions: 1,
+                replicas: 3,
+                cleanup: CleanupPolicy::Never,
+                segment_ms: None,
+            }],
+            faults,
+            fault_period_ms: rng.random_range(4_000..9_000),
+            max_fault_interval_ms: 2_500,
+            max_outage_ms: one_of(rng, [300, 1_500]),
+            store: Some(plan),
+            ..Self::from_seed_v1(seed)
+        }
     }
 
     /// The scenario of the cluster that is restored from this one's backup.

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+#[cfg(any(test, feature = "testing"))]
+use chronik_core::planted_bugs::{PlantedBug, is_planted};
 use chronik_protocol::ErrorCode;
 
 use super::{
@@ -37,6 +39,10 @@ impl ClassicGroup {
 
     /// `generation` is that of a commit, and negative if no member has sent it.
     pub(crate) fn has_old_positions(&self, generation: i32) -> bool {
+        #[cfg(any(test, feature = "testing"))]
+        if is_planted(PlantedBug::LateCommitCounts) {
+            return false;
+        }
         generation >= 0 && Some(generation) <= self.outdated_generation
     }
 
