@@ -80,8 +80,6 @@ class Cluster:
             "sasl.enabled.mechanisms": "SCRAM-SHA-256",
             "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             "super.users": "User:admin;User:ANONYMOUS",
-            "default.replication.factor": 3,
-            "min.insync.replicas": 2,
             "group.initial.rebalance.delay.ms": 0,
             "offsets.topic.num.partitions": 3,
             "transaction.state.log.num.partitions": 3,

@@ -112,8 +112,7 @@ class Cluster:
         self.nodes = [Node(self, number, cleanup, has_machine=size > 1) for number in range(size)]
         self.bootstrap = ",".join(f"{node.ip}:{node.port}" for node in self.nodes)
         voters = ",".join(f"{node.number}@{node.address('grpc_addr')}" for node in self.nodes)
-        shared = {"cluster_id": name, "initial_voters": voters, "default.replication.factor": size}
-        shared["min.insync.replicas"] = min(size, 2)
+        shared = {"cluster_id": name, "initial_voters": voters}
         for node in self.nodes:
             node.configure(shared | settings)
             node.start()

@@ -80,8 +80,9 @@ impl WriteLoad {
 
     pub async fn start_with(servers: &impl BootstrapServers, options: WriteLoadOptions) -> Self {
         let factor = options.replication_factor;
-        let min_insync = ("min.insync.replicas", if factor > 1 { "2" } else { "1" });
-        create_topic(servers, TOPIC, PARTITIONS, factor, &[min_insync]).await;
+        // With two replicas, the default would let one disk acknowledge.
+        let min_insync = (factor == 2).then_some(("min.insync.replicas", "2"));
+        create_topic(servers, TOPIC, PARTITIONS, factor, min_insync.as_slice()).await;
         Self::start_writers(servers, options)
     }
 

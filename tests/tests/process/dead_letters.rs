@@ -35,7 +35,6 @@ impl Setup {
         let settings = [
             ("offsets.topic.num.partitions", "1"),
             ("share.coordinator.state.topic.num.partitions", "1"),
-            ("min.insync.replicas", "2"),
             // A connection that ends between a fetch and its acknowledgement costs a delivery.
             ("group.share.delivery.count.limit", "10"),
         ];

@@ -19,7 +19,6 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 const TOPIC: &str = "mixed";
 const PARTITIONS: i32 = 6;
-const MIN_INSYNC: (&str, &str) = ("min.insync.replicas", "2");
 /// The bucket of the latency histogram that must have all Produce requests. A write that waits in
 /// vain for a replica takes 30 s.
 const LATENCY_BUCKET: &str = "le=\"5.0\"";
@@ -176,7 +175,7 @@ async fn no_client_gets_an_error_or_a_timeout_under_mixed_load() {
     let seconds = env_number("CHRONIK_MIXED_SECONDS", 8);
     let rate = env_number("CHRONIK_MIXED_RATE", 50);
     let cluster = Arc::new(Cluster::start(3, &[]));
-    create_topic(&*cluster, TOPIC, PARTITIONS, 3, &[MIN_INSYNC]).await;
+    create_topic(&*cluster, TOPIC, PARTITIONS, 3, &[]).await;
     let counts = Arc::new(Counts::default());
     let end = Instant::now() + Duration::from_secs(seconds);
     let mut tasks = JoinSet::new();

@@ -10,7 +10,6 @@ use serde_json::Value;
 fn start_in_racks(racks: &str) -> Cluster {
     let mut cluster = Cluster::build(racks.len(), |id, node| {
         node.set("broker.rack", &racks[id..=id])
-            .set("min.insync.replicas", "2")
             .set("chronik.load.window.ms", "1000")
     });
     cluster.start_all();

@@ -13,7 +13,6 @@ fn an_application_grows_and_shrinks_after_its_coordinator_was_killed() {
     }
     let settings = [
         ("offsets.topic.num.partitions", "1"),
-        ("default.replication.factor", "3"),
         ("group.streams.num.standby.replicas", "1"),
         ("group.streams.initial.rebalance.delay.ms", "100"),
         ("group.streams.assignment.interval.ms", "100"),

@@ -31,13 +31,7 @@ pub(crate) fn set_rules(node: &Node, rules: &[&str]) {
 
 #[test]
 fn commands_obey_the_rules_and_an_older_topic_can_approach_them() {
-    let cluster = Cluster::start(
-        3,
-        &[
-            ("offsets.topic.num.partitions", "5"),
-            ("default.replication.factor", "3"),
-        ],
-    );
+    let cluster = Cluster::start(3, &[("offsets.topic.num.partitions", "5")]);
     let node = &cluster[0];
     run(node, "topic create old -p 5 -r 2 -c retention.ms=-1").expect_success();
     set_rules(

@@ -32,8 +32,6 @@ fn start_cluster(topics: &[&str]) -> Cluster {
     let cluster = Cluster::start(
         3,
         &[
-            ("default.replication.factor", "3"),
-            ("min.insync.replicas", "2"),
             ("offsets.topic.num.partitions", "3"),
             ("transaction.state.log.num.partitions", "3"),
             ("group.streams.initial.rebalance.delay.ms", "500"),

@@ -68,7 +68,6 @@ impl Site {
                     "chronik.mirror.config.dir",
                     config_dir.path().to_str().unwrap(),
                 ),
-                ("default.replication.factor", &nodes.to_string()),
                 ("offsets.topic.num.partitions", "2"),
                 ("transaction.state.log.num.partitions", "1"),
             ]))

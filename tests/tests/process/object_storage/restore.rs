@@ -83,10 +83,7 @@ pub(super) fn wait_for_log_line(node: &Node, text: &str) {
 }
 
 pub(super) fn define_everything(node: &Node) {
-    run(
-        node,
-        "topic create orders --partitions 100 --replication-factor 3 --config min.insync.replicas=2",
-    );
+    run(node, "topic create orders --partitions 100");
     run(
         node,
         "topic create prices --partitions 2 --replication-factor 2 --config cleanup.policy=compact",

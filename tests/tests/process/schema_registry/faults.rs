@@ -137,14 +137,7 @@ fn a_leader_whose_disk_has_stalled_sends_its_clients_to_the_new_one() {
 fn ids_outlast_killed_leaders_and_compaction() {
     let mut cluster = start(
         3,
-        &[
-            &REGISTRY[..],
-            &[
-                ("min.insync.replicas", "2"),
-                ("log.cleaner.backoff.ms", "100"),
-            ],
-        ]
-        .concat(),
+        &[&REGISTRY[..], &[("log.cleaner.backoff.ms", "100")]].concat(),
     );
     let nodes = Mutex::new(cluster.nodes().map(client).collect::<Vec<_>>());
     let (ledger, is_done) = (Ledger::default(), AtomicBool::new(false));
