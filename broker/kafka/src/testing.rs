@@ -157,6 +157,18 @@ impl TestBroker {
         }
     }
 
+    /// Deletes a topic, which waits for a flush.
+    pub fn delete_topic(&self, id: TopicId) {
+        std::thread::scope(|scope| {
+            let node = &self.node;
+            let deletion = scope.spawn(move || node.command(Command::DeleteTopic(id)));
+            while !deletion.is_finished() {
+                node.flush();
+                std::thread::yield_now();
+            }
+        });
+    }
+
     /// The context of a request of type `R`.
     pub fn context<R: KafkaRequest>(&self, version: i16) -> RequestContext {
         RequestContext {

@@ -53,8 +53,9 @@ fn a_new_topic_must_meet_each_rule_with_its_own_settings_or_the_defaults() {
         (
             "@min.insync.replicas=2",
             topic(1, 2, "min.insync.replicas=2"),
-            topic(1, 3, ""),
+            topic(1, 3, "min.insync.replicas=1"),
         ),
+        ("@min.insync.replicas=2", topic(1, 3, ""), topic(1, 2, "")),
         (
             "@min.insync.replicas=2 min.insync.replicas=2",
             topic(1, 2, ""),

@@ -91,6 +91,10 @@ impl CommittedOffset {
         });
         let position = if let Some(stored) = outdated {
             (self.topic_id, self.leader_epoch) = (stored.topic_id, -1);
+            // KafkaJS commits −1 when it is out of range, which would send it to the end.
+            if self.offset < 0 {
+                self.offset = stored.offset;
+            }
             stored.position_epoch()
         } else {
             Some(self.old_epoch(stored, divergence).unwrap_or(commit))

@@ -341,7 +341,7 @@ mod tests {
     async fn a_request_without_time_is_carried_out() {
         let controller = TestController::with_nodes(2).await;
         controller.create_with("t", 1, 1).await;
-        let topics = vec![to("t", 0, Some(&[1])), to("none", 0, None)];
+        let topics = vec![to("t", 0, Some(&[0, 1])), to("none", 0, None)];
         let response = respond(
             controller.client(),
             &message!(AlterPartitionReassignmentsRequest {

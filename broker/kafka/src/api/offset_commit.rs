@@ -1,5 +1,9 @@
 //! OffsetCommit (KIP-320, KIP-848): stores the committed offsets of a group.
 
+use std::cell::LazyCell;
+use std::collections::HashSet;
+
+use chronik_base::ids::TopicId;
 use chronik_base::security::acl::AclOperation;
 use chronik_coordinator::group::{CommitOffsetsRequest, CommittedOffset, GroupRequest, OffsetKey};
 use chronik_core::metadata::Topic;
@@ -101,9 +105,18 @@ impl CommitPlan {
         };
         let expires = (request.retention_time_ms != DEFAULT_RETENTION)
             .then(|| now_ms.saturating_add(request.retention_time_ms));
+        let deleted: LazyCell<HashSet<_>, _> =
+            LazyCell::new(|| image.deleted_topics().map(TopicId::to_bytes).collect());
         for requested in &request.topics {
             let topic = allowed.and_then(|()| {
                 let found = topic(image, &requested.name, requested.topic_id, has_topic_ids);
+                // Java's consumer would repeat its commit for five minutes before it gives the partition up.
+                if has_topic_ids
+                    && found.is_err()
+                    && deleted.contains(&requested.topic_id.to_bytes())
+                {
+                    return Err(ErrorCode::UnknownTopicOrPartition);
+                }
                 let name = if has_topic_ids {
                     &*found?.name
                 } else {

@@ -19,6 +19,8 @@ use crate::session::Session;
 
 /// Java's consumer sees the error in its next `poll`, which may take `max.poll.interval.ms`.
 const MAX_AGE: Duration = Duration::from_mins(10);
+/// Clients with earlier versions of Fetch may reset their position on another connection.
+const OWN_CONNECTION_VERSION: i16 = 12;
 /// The most partitions that are remembered for one connection.
 const MAX_PARTITIONS: usize = 100_000;
 
@@ -64,8 +66,9 @@ pub(crate) fn note_out_of_range(context: &RequestContext, partition: &Partition,
             .as_str()
             .clone_into(&mut pending.client_id);
     }
-    // All instances of librdkafka have the same client id by default, and each has one connection.
+    // A client id may be shared, so it stands for the consumer only where the connection can't.
     if !session.has_pending_resets.swap(true, Ordering::Relaxed)
+        && context.version < OWN_CONNECTION_VERSION
         && !session.is_librdkafka.load(Ordering::Relaxed)
     {
         let mut sessions = context.broker.resetting_sessions.0.lock();
@@ -91,10 +94,10 @@ fn take_from(session: &Session, partition: &Partition) -> Option<(Offset, Durati
     found
 }
 
-/// Ends the pending reset of the client that looks up an offset of this partition, and returns where it should
-/// continue.
+/// Where the client that looks up an offset of this partition should continue, if it has lost its position.
 pub(crate) fn take_reset(context: &RequestContext, partition: &Partition) -> Option<Offset> {
     let own = &context.session;
+    // This one lasts until the next fetch, because KafkaJS asks once for each node that it fetches from.
     let of_other_connection = || {
         let mut sessions = context.broker.resetting_sessions.0.lock();
         let is_pending = |it: Arc<Session>| it.has_pending_resets.load(Ordering::Relaxed);
@@ -105,7 +108,14 @@ pub(crate) fn take_reset(context: &RequestContext, partition: &Partition) -> Opt
         };
         (sessions.iter().filter_map(Weak::upgrade))
             .filter(is_same_client)
-            .find_map(|it| take_from(&it, partition))
+            .filter_map(|it| {
+                it.pending_resets
+                    .lock()
+                    .partitions
+                    .get(&partition.id())
+                    .copied()
+            })
+            .min()
     };
     let (first, since) = take_from(own, partition).or_else(of_other_connection)?;
     let is_recent = context.broker.clock.monotonic() < since + MAX_AGE;

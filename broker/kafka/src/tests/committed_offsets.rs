@@ -214,10 +214,11 @@ async fn deleted_offsets_are_gone() {
 async fn a_group_reads_a_topic_that_is_created_again_from_its_start() {
     let mut fixture = Fixture::start().await;
     assert_eq!(fixture.commit(9, &[(0, 50)], "").await, [0]);
-    let node = &fixture.broker.node;
-    node.command(chronik_core::metadata::Command::DeleteTopic(fixture.topic));
+    fixture.broker.delete_topic(fixture.topic);
+    let by_id = fixture.commit(10, &[(0, 60)], "").await;
+    assert_eq!(by_id, [ErrorCode::UnknownTopicOrPartition.code()]);
     assert_eq!(fixture.fetch_all(9).await, Ok(vec![]));
-    fixture.topic = node.create("t", 2);
+    fixture.topic = fixture.broker.node.create("t", 2);
     for version in [1, 7, 9, 10] {
         let fetched = fixture.fetch(version, &[0, 1]).await;
         assert_eq!(fetched, [(0, 0, 0), (1, 0, 0)]);

@@ -65,7 +65,8 @@ impl Harness {
         }
     }
 
-    fn check_expiry(&mut self, records: Range<i64>) {
+    /// As when the leaders answer that the partitions have these records.
+    pub(super) fn check_expiry(&mut self, records: Range<i64>) {
         let overdue = response(self.send(GroupRequest::OverdueOffsets));
         let records = overdue.into_iter().map(|id| (id, records.clone()));
         let records = Arc::new(records.collect());
@@ -146,6 +147,8 @@ fn members_without_epochs_are_rebalanced_and_their_late_commits_do_not_count() {
             notice(&mut h);
             h.commit_in_epoch((&member, generation), 100, -1);
             assert_eq!(h.valid_through(), Some(0));
+            h.commit_in_epoch((&member, generation), -1, -1);
+            assert_eq!(h.stored(0).map(|it| it.offset), Some(100));
             assert_eq!(
                 h.heartbeat("g", generation, &member),
                 ErrorCode::RebalanceInProgress

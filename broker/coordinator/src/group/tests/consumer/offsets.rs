@@ -130,6 +130,7 @@ fn a_group_and_its_offsets_go_only_after_its_members_and_leave_no_record() {
         h.step(alive("a", -1)).expect("left");
         if expires {
             h.advance(h.options.offsets_retention_check_interval);
+            h.check_expiry(0..7);
         } else {
             assert_eq!(delete(&mut h), ErrorCode::None);
         }

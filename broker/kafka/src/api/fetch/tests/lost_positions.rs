@@ -1,6 +1,5 @@
 //! Consumers whose positions are out of range.
 
-use chronik_core::metadata::Command;
 use chronik_protocol::message;
 use kafka_wire::ListOffsetsRequest;
 use kafka_wire::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -42,10 +41,15 @@ impl Consumer {
     }
 }
 
+fn replica(broker: &TestBroker) -> Arc<Partition> {
+    let replica = broker.node.partitions.by_name("t", 0);
+    replica.expect("it was created")
+}
+
 /// Has the offsets 3 to 5.
 fn with_deleted_records() -> TestBroker {
     let broker = with_data(1);
-    let deleted = broker.node.partition("t").delete_records(Offset::new(3));
+    let deleted = replica(&broker).delete_records(Offset::new(3));
     deleted.expect("it leads");
     broker
 }
@@ -58,11 +62,21 @@ async fn a_reset_to_the_latest_offset_continues_at_the_first_record_that_is_left
     assert_eq!(other.look_up(LATEST).await, 6);
     assert_eq!(consumer.look_up(LATEST).await, 3);
     assert_eq!(consumer.look_up(LATEST).await, 6, "only the reset");
+}
 
-    consumer.fetch(1).await;
-    let second_connection = Consumer::new(&broker, "a");
-    assert_eq!(second_connection.look_up(LATEST).await, 3);
-    assert_eq!(consumer.look_up(LATEST).await, 6);
+#[tokio::test]
+async fn lookups_on_another_connection_get_the_reset_until_the_consumer_fetches() {
+    let broker = with_deleted_records();
+    let [one, other, lookups] = [(); 3].map(|()| Consumer::new(&broker, "kafkajs"));
+    one.fetch(1).await;
+    other.fetch(2).await;
+    for consumer in [&one, &other] {
+        for _ in 0..2 {
+            assert_eq!(lookups.look_up(LATEST).await, 3);
+        }
+        assert_eq!(consumer.fetch(3).await, ErrorCode::None);
+    }
+    assert_eq!(lookups.look_up(LATEST).await, 6);
 }
 
 #[tokio::test]
@@ -96,8 +110,7 @@ async fn a_consumer_that_finds_a_position_by_itself_gets_the_latest_offset() {
 #[tokio::test]
 async fn a_consumer_beyond_the_end_of_a_new_topic_continues_at_its_start() {
     let broker = with_data(1);
-    let deleted = broker.node.partition("t").id().topic;
-    broker.node.command(Command::DeleteTopic(deleted));
+    broker.delete_topic(replica(&broker).id().topic);
     broker.node.create("t", 1);
     append(&broker, "t", 0, 3);
     broker.node.flush();
@@ -112,7 +125,7 @@ async fn only_the_leader_says_that_an_offset_is_out_of_range() {
         let broker = with_deleted_records();
         let mut registration = registration(1, &[0, 1], &[1]);
         registration.leader = leader;
-        chronik_core::stream::testing::follow(&broker.node.partition("t"), &registration);
+        chronik_core::stream::testing::follow(&replica(&broker), &registration);
         let consumer = Consumer::new(&broker, "a");
         assert_eq!(consumer.fetch(3).await, ErrorCode::None);
         for offset in [1, 7] {
