@@ -102,6 +102,8 @@ pub const DATA_VOLUME: &str = "data";
 const ADDITIONAL_VOLUME: &str = "volume-";
 /// The name of the broker's container.
 pub const BROKER_CONTAINER: &str = "chronik";
+/// The name of the container that gives the broker its certificate.
+pub const CERTIFICATE_CONTAINER: &str = "certificate";
 
 /// The port for replication between nodes.
 pub const WAL_PORT: i32 = 9291;

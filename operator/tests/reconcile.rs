@@ -37,7 +37,7 @@ async fn what_cel_can_see_is_refused_with_a_sentence_that_says_what_to_do() {
         .await
         .expect("a valid spec is accepted");
 
-    let cases: [(Change, &str); 24] = [
+    let cases: [(Change, &str); 23] = [
         (
             |it| it["spec"]["console"] = json!({ "listener": "kafka", "oidc": { "clientId": "c", "parameters": "a=b&scope=c" } }),
             "the console sets itself",
@@ -84,13 +84,6 @@ async fn what_cel_can_see_is_refused_with_a_sentence_that_says_what_to_do() {
         (
             |it| it["spec"]["pools"][0]["resources"] = json!({ "limits": { "memory": "1GB" } }),
             "should match",
-        ),
-        (
-            |it| {
-                it["spec"]["pools"][0]["resources"] =
-                    json!({ "requests": { "cpu": 2 }, "limits": { "cpu": "1500m" } });
-            },
-            "A request can't be above its limit",
         ),
         (
             |it| it["spec"]["pools"][0]["template"] = json!({ "labels": { "team": "a b" } }),

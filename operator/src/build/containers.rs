@@ -10,7 +10,6 @@ use super::{DesiredCluster, DesiredPool, config, mirrors};
 use crate::crd::{DataVolume, PoolTemplate};
 use crate::names;
 
-pub(super) const CERTIFICATE_CONTAINER: &str = "certificate";
 /// The volume with only this node's certificate and key, which is kept in memory.
 pub(super) const TLS_VOLUME: &str = "tls";
 /// The volume with the certificates and keys of all nodes in the pool. Only the container that copies
@@ -60,7 +59,7 @@ pub(super) fn certificate(desired: &DesiredCluster, overrides: &PoolTemplate) ->
         |resources| json!(resources),
     );
     json!({
-        "name": CERTIFICATE_CONTAINER,
+        "name": names::CERTIFICATE_CONTAINER,
         "image": desired.image,
         "restartPolicy": "Always",
         "args": ["certificate", "--from", POOL_TLS_PATH, "--name", "$(POD_NAME)", "--into", TLS_PATH],

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::containers::{ANY_IPV4, CERTIFICATE_CONTAINER};
+use super::containers::ANY_IPV4;
 use super::pod::{CONFIG_HASH, config_hash, with_fixed_ids};
 use super::{DesiredCluster, DesiredPool, config, mirrors};
 use crate::names;
@@ -129,7 +129,7 @@ fn with_former_fields(mut template: Value, desired: &DesiredCluster, pool: &Desi
         spec["securityContext"] = with_fixed_ids(spec["securityContext"].take());
     }
     if overrides.certificate_resources.is_none() {
-        let certificate = container(&mut spec["initContainers"], CERTIFICATE_CONTAINER);
+        let certificate = container(&mut spec["initContainers"], names::CERTIFICATE_CONTAINER);
         certificate["resources"]["limits"] = json!({ "memory": "64Mi" });
     }
     let broker = container(&mut spec["containers"], names::BROKER_CONTAINER);

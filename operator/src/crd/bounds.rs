@@ -3,7 +3,7 @@
 //! read, or pods that can't be created.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
-    JSON, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool, ValidationRule,
+    JSON, JSONSchemaProps, JSONSchemaPropsOrArray, JSONSchemaPropsOrBool,
 };
 
 /// A date and time in RFC 3339 format with up to nine decimals. The API server's own check also
@@ -16,8 +16,6 @@ const QUANTITY: &str =
 /// Quantities and label values are short. A known bound keeps the validation rules cheap.
 const MAX_QUANTITY_LENGTH: i64 = 32;
 const MAX_LABEL_LENGTH: i64 = 63;
-/// How many kinds of resources a container may request.
-const MAX_RESOURCES: i64 = 16;
 
 /// The value of a label.
 const LABEL_VALUE: &str = "^([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)?$";
@@ -96,7 +94,6 @@ fn add_bounds_at(path: &str, schema: &mut JSONSchemaProps) {
         value.pattern = Some(pattern.to_owned());
         value.max_length = Some(MAX_LABEL_LENGTH);
     }
-    bound_resources(schema);
     for (name, field) in schema.properties.iter_mut().flatten() {
         add_bounds_at(&format!("{path}.{name}"), field);
     }
@@ -124,29 +121,4 @@ fn bound_int_or_string(schema: &mut JSONSchemaProps) {
     } else {
         bound_number(schema, INT32_RANGE);
     }
-}
-
-/// Adds the rule that no request of a container is above its limit.
-fn bound_resources(schema: &mut JSONSchemaProps) {
-    let Some(fields) = &mut schema.properties else {
-        return;
-    };
-    if !(fields.contains_key("requests") && fields.contains_key("limits")) {
-        return;
-    }
-    for name in ["requests", "limits"] {
-        fields
-            .entry(name.to_owned())
-            .and_modify(|field| field.max_properties = Some(MAX_RESOURCES));
-    }
-    let is_within = "type(self.requests[key]) == int && type(self.limits[key]) == int \
-        ? self.requests[key] <= self.limits[key] \
-        : quantity(string(self.requests[key])).compareTo(quantity(string(self.limits[key]))) <= 0";
-    schema.x_kubernetes_validations.get_or_insert_default().push(ValidationRule {
-        rule: format!(
-            "!has(self.requests) || !has(self.limits) || self.requests.all(key, !(key in self.limits) || ({is_within}))"
-        ),
-        message: Some("A request can't be above its limit. Lower the request, or raise the limit.".to_owned()),
-        ..ValidationRule::default()
-    });
 }

@@ -1,7 +1,8 @@
 //! What the API server refuses is in the status, and holds up only what depends on it.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
+use super::reconciler::{condition, settled_cluster};
 use super::{ApiServer, Operator, await_object, await_stalled, change_spec, cluster, create_pods};
 
 /// What [`ApiServer::protect`] answers.
@@ -62,4 +63,49 @@ async fn volumes_that_may_not_grow_hold_up_no_other_step() {
     server
         .wait("the outdated pods are replaced", are_replaced)
         .await;
+}
+
+#[tokio::test]
+async fn resources_with_which_a_container_cannot_run_change_nothing() {
+    let above_limit = json!({ "requests": { "cpu": "2" }, "limits": { "cpu": "1500m" } });
+    let memory = |limit: &str| json!({ "limits": { "memory": limit } });
+    let sidecar = json!({ "name": "proxy", "image": "proxy:1", "resources": above_limit });
+    let (server, operator) = settled_cluster().await;
+    let set = server.get("statefulsets", "events-main");
+    let change_pool = async |field: &str, value: &Value| {
+        let mut pool = cluster("events", &json!({}))["spec"]["pools"][0].take();
+        pool[field] = value.clone();
+        change_spec(&server, &json!({ "pools": [pool] }));
+        operator.settle().await;
+        condition(&server, "Stalled")
+    };
+    for (field, value, why) in [
+        (
+            "resources",
+            above_limit.clone(),
+            "chronik of pool main requests 2 of cpu, which is above its limit of 1500m",
+        ),
+        ("resources", memory("512m"), "write 512Mi"),
+        ("resources", memory("31Mi"), "less than 32Mi"),
+        (
+            "template",
+            json!({ "certificateResources": memory("64m") }),
+            "Container certificate",
+        ),
+        (
+            "template",
+            json!({ "containers": [sidecar] }),
+            "Container proxy",
+        ),
+    ] {
+        let stalled = change_pool(field, &value).await;
+        assert_eq!(stalled["reason"], "InvalidResources", "{value}");
+        assert!(stalled["message"].to_string().contains(why), "{stalled}");
+        assert_eq!(server.get("statefulsets", "events-main"), set);
+        assert_eq!(server.list("pods").len(), 3);
+    }
+    let at_limit = json!({ "requests": { "memory": "0.5Gi" }, "limits": { "memory": "512Mi" } });
+    for possible in [at_limit, memory("0")] {
+        assert_eq!(change_pool("resources", &possible).await["status"], "False");
+    }
 }

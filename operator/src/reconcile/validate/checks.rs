@@ -8,6 +8,7 @@ use kube::ResourceExt;
 use kube::api::Api;
 
 use super::identity::ClusterIdentity;
+use super::resources;
 use crate::crd::Pool;
 use crate::lifecycle::Problem;
 use crate::names;
@@ -21,6 +22,7 @@ use crate::reconcile::observe::volumes::desired_storage;
 /// Checks the cached objects.
 pub(crate) fn problems(observed: &ObservedObjects, identity: &ClusterIdentity) -> Vec<Problem> {
     let mut problems = Vec::new();
+    problems.extend(resources::problem(&observed.cluster.spec));
     problems.extend(unreadable_pools(observed));
     problems.extend(overlapping_node_ids(observed));
     problems.extend(changed_node_ids(observed));

@@ -4,7 +4,9 @@
 //! - [`identity`]: its id, its image and its first voters
 //! - [`checks`]: what the resource's schema can't check
 //! - [`object_storage`]: the same for the object store
+//! - [`resources`]: the same for the compute resources of containers
 
 pub(super) mod checks;
 pub(super) mod identity;
 pub(super) mod object_storage;
+mod resources;
