@@ -28,9 +28,16 @@ pub struct TopicRecord {
     /// Whether the topic is deleted with its resource.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     delete: bool,
-    /// The settings that the operator has set, or was about to set.
+    /// The settings that the operator has set, or was about to set for an earlier spec.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     settings: BTreeSet<String>,
+    /// The further settings of the present spec, until it was applied.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    added: BTreeSet<String>,
+    /// Whether that spec was refused. Its further settings were not set then, and are not reset when it is
+    /// taken back: their values are those of another tool.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    refused: bool,
 }
 
 impl TopicRecord {
@@ -42,13 +49,32 @@ impl TopicRecord {
     /// Notes a spec that is about to be applied.
     pub fn prepare(&mut self, spec: &ChronikTopicSpec) {
         self.delete = spec.deletion_policy == TopicDeletionPolicy::Delete;
-        self.settings.extend(spec.config.keys().cloned());
+        let added = |settings: &BTreeSet<String>| -> BTreeSet<String> {
+            let names = spec.config.keys();
+            names
+                .filter(|it| !settings.contains(*it))
+                .cloned()
+                .collect()
+        };
+        if added(&self.settings) != self.added {
+            if !std::mem::take(&mut self.refused) {
+                self.settings.append(&mut self.added);
+            }
+            self.added = added(&self.settings);
+        }
+    }
+
+    /// Notes whether the last attempt to apply the spec was refused as a whole.
+    pub fn set_refused(&mut self, refused: bool) {
+        self.refused = refused && !self.added.is_empty();
     }
 
     /// Notes a spec that was applied.
     pub fn complete(&mut self, spec: &ChronikTopicSpec, topic_id: &str) {
         self.id = Some(topic_id.to_owned());
         self.settings = spec.config.keys().cloned().collect();
+        self.added.clear();
+        self.refused = false;
     }
 
     /// The request without the operator epoch. The error says which setting has no valid value.

@@ -13,7 +13,7 @@ use super::proto::{
     AcquireOperatorLeaseRequest, CheckConfigFileRequest, DescribeClusterRequest,
     DescribeClusterResponse, DescribeConfigsRequest, DescribeNodeRequest, DescribeNodeResponse,
     IsSafeToStopRequest, IsSafeToStopResponse, ListUnhealthyPartitionsRequest, NodesConfig,
-    UnhealthyPartition,
+    SetConfigsRequest, UnhealthyPartition,
 };
 use crate::certificates;
 
@@ -62,9 +62,6 @@ pub struct AdminResponses {
     /// The settings that all nodes share. `None` without a leader, or if its version can't describe
     /// them.
     pub settings: Option<Vec<NodesConfig>>,
-    /// The error with which a broker would refuse to start with the settings in the spec. `None` if there is no
-    /// error, or if no broker has answered.
-    pub config_error: Option<String>,
 }
 
 struct BrokerConnection {
@@ -192,7 +189,6 @@ impl BrokerConnections {
             can_stop,
             unhealthy,
             settings,
-            config_error: None,
         }
     }
 
@@ -210,6 +206,22 @@ impl BrokerConnections {
         match read(client.check_config_file(CheckConfigFileRequest { content })).await {
             Ok(response) => Ok(response.error),
             Err(status) if status.code() == Code::Unimplemented => Ok(None),
+            Err(status) => Err(status),
+        }
+    }
+
+    /// Asks the Raft leader whether it would set these dynamic settings.
+    pub async fn accepts_settings(&self, values: BTreeMap<String, String>) -> Result<bool, Status> {
+        let no_leader = || Status::unavailable("there is no Raft leader");
+        let mut client = self.leader_client().ok_or_else(no_leader)?;
+        let request = SetConfigsRequest {
+            values: values.into_iter().collect(),
+            validate_only: true,
+            ..SetConfigsRequest::default()
+        };
+        match read(client.set_configs(request)).await {
+            Ok(_) => Ok(true),
+            Err(status) if status.code() == Code::InvalidArgument => Ok(false),
             Err(status) => Err(status),
         }
     }

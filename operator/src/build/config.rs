@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::json;
 
 use super::{DesiredCluster, Kind, Object, cloud_identity};
+use crate::admin::proto::NodesConfig;
 use crate::names;
 
 /// The directory where the configuration file is mounted.
@@ -38,13 +39,26 @@ pub fn dynamic_settings(config: &BTreeMap<String, String>) -> BTreeMap<String, S
         .collect()
 }
 
+/// The dynamic settings that have another value in the running brokers.
+pub fn changed_dynamic_settings(
+    config: &BTreeMap<String, String>,
+    current: &[NodesConfig],
+) -> BTreeMap<String, String> {
+    let mut settings = dynamic_settings(config);
+    settings.retain(|name, value| {
+        let is_same = |it: &NodesConfig| it.name == *name && it.value.as_ref() == Some(value);
+        !current.iter().any(is_same)
+    });
+    settings
+}
+
 /// The content of the brokers' configuration file.
-pub fn config_file(desired: &DesiredCluster) -> String {
+pub(super) fn config_file(desired: &DesiredCluster) -> String {
     file_with(&static_settings(&desired.spec.config))
 }
 
 /// The content of a configuration file with these settings.
-pub(super) fn file_with(settings: &BTreeMap<String, String>) -> String {
+pub fn file_with(settings: &BTreeMap<String, String>) -> String {
     serde_yaml::to_string(&json!({ "config": settings }))
         .expect("a map of strings can be written as YAML")
 }

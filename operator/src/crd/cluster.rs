@@ -140,7 +140,8 @@ pub struct ChronikClusterSpec {
     /// that Kafka calls dynamic takes effect without a restart. A change of any other setting
     /// restarts the nodes one after the other. A setting that is removed from this map returns to
     /// its default. Dynamic settings that were made with other tools, such as `kafka-configs`, are
-    /// kept. A value is a string, a number, a boolean, or a list of these.
+    /// kept. If the brokers refuse a setting, nothing of the spec is applied. A value is a string,
+    /// a number, a boolean, or a list of these.
     #[serde(
         default,
         skip_serializing_if = "BTreeMap::is_empty",

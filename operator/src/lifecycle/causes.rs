@@ -17,7 +17,7 @@ pub(super) fn of_node(state: &ClusterState, id: i32) -> String {
     let is_other_down = state.down().iter().any(|other| *other != id);
     let would_return = state
         .place(id)
-        .is_some_and(|(pool, _)| pool.pod_refusal.is_none() && pool.template_obstacle.is_none());
+        .is_some_and(|(pool, _)| pool.pod_refusal.is_none());
     if pod.running && is_other_down && would_return && state.is_outdated(&state.nodes[&id]) {
         return format!(
             "Pod {name} has a former template, and is not restarted while another node is down. If you accept that \

@@ -128,7 +128,6 @@ pub fn decide(state: &ClusterState) -> Decision {
     decision
         .problems
         .extend(additional_volumes::volumes_in_use(state));
-    decision.problems.extend(problems::refused_templates(state));
     decision.problems.extend(problems::pod_cannot_start(state));
     decision.problems.extend(sizes.problems);
     decision.problems.extend(problems::full_disks(state));

@@ -1,7 +1,7 @@
 //! Problems that only a person can solve, and that no single operation reports.
 
 use super::decision::Problem;
-use super::state::{ClaimState, ClusterState, LeaderlessPartition, PoolState, VolumeState};
+use super::state::{ClaimState, ClusterState, LeaderlessPartition, VolumeState};
 use crate::names;
 use crate::text::{count, first_names};
 
@@ -193,22 +193,6 @@ pub(super) fn storage_class_fixed(pool: &str, volume: &str, claim: &str) -> Prob
              class, or add a pool with the new class and remove this one: the operator drains it first."
         ),
     }
-}
-
-/// Settings with which nodes would not start. No pod is replaced until they are corrected.
-pub(super) fn refused_templates(state: &ClusterState) -> Vec<Problem> {
-    let problem = |pool: &PoolState| {
-        let why = pool.template_obstacle.as_ref()?;
-        let mut own = state.nodes.values().filter(|node| node.pool == pool.name);
-        own.any(|node| node.pod.is_some()).then(|| Problem {
-            reason: "ConfigRefused",
-            message: format!(
-                "The nodes of pool {} are not restarted, because they would not start again: {why}. Correct spec.config.",
-                pool.name
-            ),
-        })
-    };
-    state.pools.iter().filter_map(problem).collect()
 }
 
 /// How a person removes a node that is down.

@@ -178,7 +178,7 @@ fn nodes_to_replace(state: &ClusterState) -> BTreeSet<i32> {
     nodes.extend(state.lost_volumes());
     nodes.retain(|id| {
         let pool = state.place(*id).map(|(pool, _)| pool);
-        pool.is_some_and(|pool| pool.template_obstacle.is_none() && pool.pod_refusal.is_none())
+        pool.is_some_and(|pool| pool.pod_refusal.is_none())
     });
     nodes
 }

@@ -7,7 +7,7 @@ use super::state::{ClusterState, ConfigChanges};
 use super::wait::kind_unless_forming;
 
 pub(super) fn update(state: &ClusterState) -> Recommendation {
-    let Some(ConfigChanges { values, reset }) = &state.config_changes else {
+    let Some(ConfigChanges { values, reset, .. }) = &state.config_changes else {
         return Recommendation::Nothing;
     };
     if state.metadata.is_none() || (values.is_empty() && reset.is_empty()) {

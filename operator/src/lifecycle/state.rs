@@ -25,7 +25,7 @@ pub struct ClusterState {
     pub other_claims: BTreeMap<i32, String>,
     /// What the Raft leader reports. `None` if no leader answers.
     pub metadata: Option<ClusterMetadata>,
-    /// Dynamic settings that differ from the spec. `None` if no broker reports its settings.
+    /// Dynamic settings that differ from the spec. `None` if no broker reports its settings, or none may change.
     pub config_changes: Option<ConfigChanges>,
     /// Steps that were refused a short while ago, each with the problem to report. They are not taken again
     /// now, and hold up no others.
@@ -61,6 +61,8 @@ pub struct ConfigChanges {
     pub values: BTreeMap<String, String>,
     /// Settings that the operator has set, and that are no longer in the spec.
     pub reset: BTreeSet<String>,
+    /// Such settings that can't be reset at this cluster version.
+    pub reset_later: BTreeSet<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -87,8 +89,6 @@ pub struct PoolState {
     pub template_volumes: BTreeSet<String>,
     /// Why its nodes can't use the volumes of the spec.
     pub volume_obstacle: Option<VolumeObstacle>,
-    /// Why brokers would not start from the pod template, if that is known before a pod is replaced.
-    pub template_obstacle: Option<String>,
     /// Why Kubernetes would not create a pod from the template. It is asked only while pods are to be replaced.
     pub pod_refusal: Option<Problem>,
 }

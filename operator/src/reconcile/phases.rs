@@ -20,7 +20,7 @@ use super::decide::cause::cause;
 use super::decide::desired::desired_cluster;
 use super::decide::{admission, cluster_state, missing_identity, settings, zones};
 use super::observe::addresses::{self, Addresses};
-use super::observe::brokers::{ask_brokers, config_error};
+use super::observe::brokers::ask_brokers;
 use super::observe::dereference::{ObservedObjects, dereference};
 use super::observe::{claims, machines, routes};
 use super::secrets::internal::{
@@ -34,6 +34,7 @@ use super::status::publish::{publish_results, write_status};
 use super::status::results::ReconcileResults;
 use super::status::{backups, lasting_error};
 use super::step::gate;
+use super::validate::config::{self, Verdict};
 use super::validate::identity::{self, ClusterIdentity, present_image};
 use super::validate::{checks, object_storage};
 use crate::build::{self, DesiredCluster};
@@ -138,12 +139,15 @@ async fn run_phases(
 
     let certificates = cluster_certificates(context, &observed, &undecided, now).await?;
     let credentials = Some(certificates.credentials.clone());
-    let mut responses = ask_brokers(context, &observed, memory, credentials).await?;
-    if let Some(problem) = object_storage::store_in_use(&observed.cluster, &undecided, &responses) {
+    let responses = ask_brokers(context, &observed, memory, credentials).await?;
+    let verdict = match object_storage::store_in_use(&observed.cluster, &undecided, &responses) {
+        Some(problem) => Verdict::Refused(problem),
+        None => config::check(&observed, &undecided, &responses, memory).await?,
+    };
+    if let Verdict::Refused(problem) = verdict {
         let problems = iter::once(problem).chain(rack_problem).collect();
         return report_problems(context, &observed, identity, problems, memory, now).await;
     }
-    responses.config_error = config_error(&undecided, &responses, memory).await?;
     let growth_obstacles = claims::growth_obstacles(context, &observed, memory, now).await;
     memory.refused_steps.expire(now);
     let mut state = cluster_state::cluster_state(
@@ -154,6 +158,9 @@ async fn run_phases(
         &growth_obstacles,
         memory,
     );
+    state
+        .config_changes
+        .take_if(|_| verdict == Verdict::Postponed);
     cluster_state::add_only_copies(&mut state, &responses, memory).await;
     cluster_state::add_stop_check(&mut state, memory).await;
     let restart_problem = restart::accept_rollouts(context, &observed, now).await;
@@ -169,25 +176,13 @@ async fn run_phases(
 
     let mut desired = desired_cluster(context, &observed, &identity, &decision);
     let owned = settings::owned(&observed, &identity.cluster_id);
+    let accepted = (state.config_changes.as_ref()).filter(|_| verdict == Verdict::Accepted);
     desired.owned_settings =
-        settings::to_record(&desired.spec.config, &owned, state.config_changes.as_ref());
+        settings::to_record(&desired.spec.config, &owned, accepted, state.formed);
     let settings_problem = claim_metadata::record_notes(context, &observed, &desired).await;
-    // Pods read the configuration file whenever they start. While the brokers refuse a setting in the spec, they
-    // keep the present file. If no broker answers, nothing new is known.
-    if !responses.nodes.is_empty() {
-        memory.keeps_config = state.pools.iter().any(|it| it.template_obstacle.is_some());
-    }
     let addresses = addresses::find(context, &observed, &desired, memory).await;
-    let problems = write_objects(
-        context,
-        &observed,
-        &desired,
-        certificates,
-        &addresses,
-        memory,
-        now,
-    )
-    .await?;
+    let problems =
+        write_objects(context, &observed, &desired, certificates, &addresses, now).await?;
     let address_problem =
         advertised::annotate(context, &observed, &desired, &addresses, now).await?;
     let policy_problem =
@@ -246,7 +241,6 @@ async fn write_objects(
     desired: &DesiredCluster,
     certificates: ClusterCertificates,
     addresses: &Addresses,
-    memory: &ClusterMemory,
     now: Timestamp,
 ) -> Result<Vec<Problem>, ReconcileError> {
     let mut objects = certificates.secrets;
@@ -257,12 +251,7 @@ async fn write_objects(
         listener_secrets(context, observed, desired, addresses, now).await?;
     objects.extend(of_listeners);
     objects.extend(build::build(desired));
-    let is_kept = |it: &build::Object| {
-        let is_present = observed.objects.contains_key(&(it.kind, it.name.clone()));
-        memory.keeps_config && it.kind == build::Kind::ConfigMap && is_present
-    };
-    let to_apply: Vec<&build::Object> = objects.iter().filter(|it| !is_kept(it)).collect();
-    let mut problems = apply_all(context, observed, to_apply).await?;
+    let mut problems = apply_all(context, observed, &objects).await?;
     problems.extend(orphans::delete_orphans(context, observed, &objects).await?);
     problems.extend(certificate_problems);
     problems.extend(observed.route_problems());

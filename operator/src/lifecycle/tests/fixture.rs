@@ -30,7 +30,6 @@ pub(super) fn settled(replicas: i32) -> ClusterState {
         volumes: vec![volume(DATA_VOLUME)],
         template_volumes: [DATA_VOLUME.to_owned()].into(),
         volume_obstacle: None,
-        template_obstacle: None,
         pod_refusal: None,
     };
     let metadata = ClusterMetadata {

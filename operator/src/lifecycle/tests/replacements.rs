@@ -168,6 +168,4 @@ fn nobody_is_told_to_delete_a_pod_that_would_not_come_back() {
     let (reason, message) = ("PodRefused", String::new());
     refused.pools[0].pod_refusal = Some(Problem { reason, message });
     assert!(!advises_deletion(&refused));
-    state.pools[0].template_obstacle = Some("a setting is unknown".to_owned());
-    assert!(!advises_deletion(&state));
 }

@@ -203,24 +203,6 @@ fn a_dead_surplus_node_is_drained_though_a_roll_waits_for_another_one() {
 }
 
 #[test]
-fn no_node_is_stopped_if_it_would_not_start_again() {
-    let mut state = settled(3).outdated_all();
-    state.pools[0].template_obstacle = Some("the brokers know no setting num.partitons".to_owned());
-    let decision = decide(&state);
-    assert_eq!(decision.step, None);
-    let problem = &decision.problems[0];
-    assert_eq!(problem.reason, "ConfigRefused");
-    assert!(problem.message.contains("num.partitons"), "{problem:?}");
-    assert_eq!(step(&state.clone().granted(2)), Some(Step::CancelStop(2)));
-    // Other operations continue.
-    state.pools[0].desired_replicas = 2;
-    assert_eq!(step(&state), Some(Step::Drain(2)));
-    state.pools[0].desired_replicas = 3;
-    state.pools[0].template_obstacle = None;
-    assert_eq!(step(&state), Some(Step::PrepareStop(2)));
-}
-
-#[test]
 fn no_pod_is_stopped_that_kubernetes_would_not_create_again() {
     let mut state = settled(3).outdated_all();
     let refusal = crate::lifecycle::Problem {

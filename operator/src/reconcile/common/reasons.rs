@@ -33,3 +33,6 @@ pub(crate) const CLOUD_IDENTITY_MISSING: &str = "CloudIdentityMissing";
 
 /// The reason of conditions while a part of the spec waits for a newer cluster version.
 pub(crate) const VERSION_TOO_LOW: &str = "ClusterVersionTooLow";
+
+/// The reason of the problem that the brokers refuse `spec.config`.
+pub(crate) const CONFIG_REFUSED: &str = "ConfigRefused";

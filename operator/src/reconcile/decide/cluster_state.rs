@@ -4,13 +4,11 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 
 use super::nodes::{PoolNodes, assign_nodes};
 use super::settings;
 use crate::admin::{self, AdminResponses};
-use crate::build::{broker_container, config};
 use crate::crd::{BALANCED, Pool, Rebalance};
 use crate::lifecycle::{
     self, BalancingState, ClusterState, MAX_ELECTIONS, OnlyCopies, PoolState, VolumeObstacle,
@@ -35,23 +33,14 @@ pub(crate) fn cluster_state(
 ) -> ClusterState {
     let spec = &observed.cluster.spec;
     let owned_settings = settings::owned(observed, &identity.cluster_id);
-    let config_changes = responses
-        .settings
-        .as_ref()
-        .map(|current| settings::changes(&spec.config, &owned_settings, current));
+    let version = responses.cluster.as_ref().map(|it| it.cluster_version);
+    let config_changes = (responses.settings.as_ref().zip(version)).map(|(current, version)| {
+        settings::changes(&spec.config, &owned_settings, current, version)
+    });
     let annotation = |pool: &str, name: &str| {
         let stateful_set = observed.stateful_sets.get(pool)?;
         stateful_set.annotations().get(name)
     };
-    // Another version may know other settings.
-    let template_obstacle = (!image_changes(observed, identity))
-        .then(|| {
-            responses
-                .config_error
-                .clone()
-                .or_else(|| unknown_settings(observed, responses))
-        })
-        .flatten();
     let pools: Vec<PoolState> = all_pools(observed)
         .into_iter()
         .map(|(pool, desired_replicas)| {
@@ -69,7 +58,6 @@ pub(crate) fn cluster_state(
                 volumes,
                 template_volumes: templates.map(|it| it.name).collect(),
                 volume_obstacle,
-                template_obstacle: template_obstacle.clone(),
                 pod_refusal: None,
                 name: pool.name,
             }
@@ -187,36 +175,4 @@ pub(crate) async fn add_stop_check(state: &mut ClusterState, memory: &ClusterMem
         let answer = connections.can_stop(id).await;
         metadata.stop_check = answer.map(|answer| admin::stop_check(id, &answer));
     }
-}
-
-/// Whether pods get another image.
-fn image_changes(observed: &ObservedObjects, identity: &ClusterIdentity) -> bool {
-    let image = observed
-        .cluster
-        .spec
-        .image
-        .as_ref()
-        .or(identity.image.as_ref());
-    observed.pods.iter().any(|pod| broker_image(pod) != image)
-}
-
-/// Static settings in the spec that the brokers don't know. A node does not start with such a setting.
-/// Brokers that can check a whole configuration file have told it already.
-fn unknown_settings(observed: &ObservedObjects, responses: &AdminResponses) -> Option<String> {
-    let known = responses.settings.as_ref()?;
-    let spec = &observed.cluster.spec;
-    // Chronik's own settings have no dots or this prefix. The brokers list only Kafka's settings.
-    let is_kafka = |name: &&String| name.contains('.') && !name.starts_with("chronik.");
-    let settings = config::static_settings(&spec.config);
-    let unknown: Vec<&str> = settings
-        .keys()
-        .filter(is_kafka)
-        .filter(|name| !known.iter().any(|it| it.name == **name))
-        .map(String::as_str)
-        .collect();
-    (!unknown.is_empty()).then(|| format!("the brokers know no setting {}", unknown.join(", ")))
-}
-
-fn broker_image(pod: &Pod) -> Option<&String> {
-    broker_container(pod.spec.as_ref()?)?.image.as_ref()
 }

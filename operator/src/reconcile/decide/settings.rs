@@ -16,9 +16,9 @@ use crate::names;
 use crate::reconcile::observe::claims;
 use crate::reconcile::observe::dereference::ObservedObjects;
 
-/// This setting always exists in the cluster (KIP-966), so it is set to Kafka's default instead of being
-/// reset. A reset would give it the value that the answering broker was started with.
-const ALWAYS_SET: (&str, &str) = ("min.insync.replicas", "1");
+/// Before this cluster version, the metadata always has a value for this setting (KIP-966), and a reset would
+/// lower it to 1. So the value stays until then.
+const MIN_INSYNC_REPLICAS: (&str, u32) = ("min.insync.replicas", 7);
 
 /// The recorded names of the settings that the operator has set, or was about to set.
 pub(crate) fn owned(observed: &ObservedObjects, cluster_id: &str) -> BTreeSet<String> {
@@ -54,41 +54,42 @@ pub(crate) fn changes(
     spec: &BTreeMap<String, String>,
     owned: &BTreeSet<String>,
     current: &[NodesConfig],
+    cluster_version: u32,
 ) -> ConfigChanges {
-    let mut desired = config::dynamic_settings(spec);
-    let value = |name: &str| {
-        current
-            .iter()
-            .find(|it| it.name == name)
-            .and_then(|it| it.value.as_deref())
-    };
     let is_set = |name: &str| current.iter().any(|it| it.name == name && it.is_set);
-    let mut removed = owned.clone();
-    removed.retain(|name| !desired.contains_key(name));
-    let (always_set, default) = ALWAYS_SET;
-    if removed.remove(always_set) && value(always_set).is_some() {
-        desired.insert(always_set.to_owned(), default.to_owned());
-    }
-    let differs = |(name, desired): &(String, String)| value(name) != Some(desired.as_str());
+    let removed = owned.iter();
+    let removed = removed.filter(|name| !spec.contains_key(*name) && is_set(name));
+    let (always_set, until) = MIN_INSYNC_REPLICAS;
+    let (reset_later, reset) = removed
+        .cloned()
+        .partition(|name| name == always_set && cluster_version < until);
     ConfigChanges {
-        values: desired.into_iter().filter(differs).collect(),
-        reset: removed.into_iter().filter(|name| is_set(name)).collect(),
+        values: config::changed_dynamic_settings(spec, current),
+        reset,
+        reset_later,
     }
 }
 
 /// The names to record: the settings in the spec, and those that still have to get their default.
+///
+/// `changes` are those that the brokers have checked and accepted. Without them no name is added, because
+/// somebody else may have set it, and it would be reset when the spec is taken back. Nobody has done so in a
+/// cluster that has yet to form.
 pub(crate) fn to_record(
     spec: &BTreeMap<String, String>,
     owned: &BTreeSet<String>,
     changes: Option<&ConfigChanges>,
+    is_formed: bool,
 ) -> BTreeSet<String> {
-    let mut names: BTreeSet<String> = config::dynamic_settings(spec).into_keys().collect();
+    let of_spec = config::dynamic_settings(spec).into_keys();
     match changes {
-        Some(changes) => names.extend(changes.reset.iter().chain(changes.values.keys()).cloned()),
-        // Without an answer of the brokers, any of them may still be set.
-        None => names.extend(owned.iter().cloned()),
+        Some(changes) => {
+            let to_reset = changes.reset.union(&changes.reset_later);
+            of_spec.chain(to_reset.cloned()).collect()
+        }
+        None if is_formed => owned.clone(),
+        None => of_spec.chain(owned.iter().cloned()).collect(),
     }
-    names
 }
 
 #[cfg(test)]
@@ -130,7 +131,7 @@ mod tests {
             ("log.segment.bytes", "7"),
         ]);
         let owned = names(&["log.roll.ms", "log.retention.bytes"]);
-        let changes = changes(&wanted, &owned, &found);
+        let changes = changes(&wanted, &owned, &found, 7);
         assert_eq!(
             changes.values,
             spec(&[("message.max.bytes", "2")]),
@@ -141,35 +142,15 @@ mod tests {
             names(&["log.roll.ms"]),
             "somebody else has set log.segment.bytes"
         );
-        let kept = to_record(&wanted, &owned, Some(&changes));
+        let kept = to_record(&wanted, &owned, Some(&changes), true);
         assert_eq!(
             kept,
             names(&["log.retention.ms", "log.roll.ms", "message.max.bytes"])
         );
-        let unknown = to_record(&wanted, &owned, None);
-        assert!(
-            unknown.contains("log.retention.bytes"),
-            "no broker has confirmed the reset"
-        );
-    }
-
-    #[test]
-    fn a_setting_that_is_always_there_gets_its_default_whatever_the_brokers_were_started_with() {
-        let owned = names(&["min.insync.replicas"]);
-        let changes = |value| {
-            let found = current(&[("min.insync.replicas", value)]);
-            changes(&spec(&[]), &owned, &found)
-        };
-        let expected = ConfigChanges {
-            values: spec(&[("min.insync.replicas", "1")]),
-            reset: names(&[]),
-        };
-        assert_eq!(changes("2"), expected);
         assert_eq!(
-            to_record(&spec(&[]), &owned, Some(&expected)),
+            to_record(&wanted, &owned, None, true),
             owned,
-            "it is recorded until the brokers have the default"
+            "no broker has confirmed a reset, or accepted a value"
         );
-        assert_eq!(changes("1"), ConfigChanges::default());
     }
 }

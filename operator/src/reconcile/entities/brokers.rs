@@ -20,6 +20,9 @@ use crate::reconcile::common::context::Context;
 use crate::reconcile::observe::claims;
 use crate::{names, user};
 
+/// The reason of an outcome if the brokers have refused a request, and changed nothing.
+pub(super) const REFUSED: &str = "Refused";
+
 pub(in crate::reconcile) struct Brokers<'a> {
     pub(super) context: &'a Context,
     pub(super) name: &'a ClusterName,
@@ -106,7 +109,7 @@ impl<'a> Brokers<'a> {
                 let message = format!(
                     "This version of the brokers can't change {what}. Upgrade the cluster."
                 );
-                return Err(Outcome::failed("Refused", message));
+                return Err(Outcome::failed(REFUSED, message));
             }
             Code::PermissionDenied => self.give_up_epoch().await,
             _ => {}
@@ -141,7 +144,7 @@ fn refused(what: &str, status: &Status) -> Outcome {
     let why = root_cause(status);
     let why = why.trim_end_matches('.');
     Outcome::failed(
-        "Refused",
+        REFUSED,
         format!("The brokers refuse to change {what}: {why}."),
     )
 }

@@ -3,7 +3,7 @@
 use serde_json::json;
 use tonic::Status;
 
-use super::brokers::{Brokers, expecting};
+use super::brokers::{Brokers, REFUSED, expecting};
 use super::mirrors::await_new_mirrors;
 use super::outcome::{Drift, Outcome};
 use super::{ClusterName, Entity};
@@ -39,6 +39,9 @@ impl Entity for ChronikTopic {
         brokers: &Brokers<'_>,
     ) -> Result<Outcome, Outcome> {
         let request = record.apply_request(self);
+        if request.is_err() {
+            record.set_refused(true);
+        }
         let mut request = request.map_err(|why| Outcome::failed("InvalidConfig", why))?;
         if record.id().is_none() {
             await_new_mirrors(brokers).await?;
@@ -48,7 +51,9 @@ impl Entity for ChronikTopic {
         let topic = topic::name(self);
         let is_mirrored = |it: &Status| error_reason(it) == ErrorReason::MirrorTopic;
         let call = expecting(is_mirrored, client.apply_topic(request));
-        let applied = brokers.write("the topic", call).await?.map_err(|status| {
+        let answer = brokers.write("the topic", call).await;
+        record.set_refused(answer.as_ref().is_err_and(|it| it.reason == REFUSED));
+        let applied = answer?.map_err(|status| {
             let message = format!(
                 "The topic belongs to a mirror for now: {}.",
                 status.message().trim_end_matches('.')

@@ -8,7 +8,7 @@ use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::brokers::Brokers;
+use super::brokers::{Brokers, REFUSED};
 use super::outcome::{Drift, Outcome};
 use super::passwords::SavedPasswords;
 use super::user_secrets::{UserSecrets, cached_version};
@@ -63,8 +63,15 @@ impl Entity for ChronikUser {
         let authorization = self.spec.authorization.as_ref();
         let rules = authorization.map_or(&[][..], |it| &it.acls);
         let quotas = self.spec.quotas.clone().unwrap_or_default();
-        // A problem with the credentials must not keep a permission from being revoked, nor the reverse.
-        let is_enforced = set_permissions(&name, rules, &quotas, drift, brokers).await;
+        // A problem with the credentials must not keep a permission from being revoked, nor the reverse. But a
+        // spec whose ACLs are refused changes nothing: the user would get a login without its DENY rules and
+        // quotas. A user without a login in the spec still loses the one that it had.
+        let is_enforced = match set_permissions(&name, rules, &quotas, drift, brokers).await {
+            Err(refusal) if refusal.reason == REFUSED && self.spec.authentication.is_some() => {
+                return Err(refusal);
+            }
+            outcome => outcome,
+        };
         let warning = apply_credentials(self, record, drift, brokers).await;
         let (is_enforced, warning) = (is_enforced?, warning?);
         let outcome = if let Some(warning) = warning {

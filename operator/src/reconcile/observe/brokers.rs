@@ -1,12 +1,10 @@
-//! Asks the running brokers about themselves, the cluster and the configuration file.
+//! Asks the running brokers about themselves and the cluster.
 
 use kube::ResourceExt;
 
 use super::dereference::{ObservedObjects, all_pools, ordinal};
 use super::pods::is_running;
 use crate::admin::{AdminResponses, BrokerConnections, Credentials, NodeAddress};
-use crate::build::DesiredCluster;
-use crate::build::config::config_file;
 use crate::names;
 use crate::reconcile::common::context::Context;
 use crate::reconcile::common::error::ReconcileError;
@@ -30,24 +28,6 @@ pub(crate) async fn ask_brokers(
         .update(credentials, &broker_addresses(observed))
         .map_err(|status| ReconcileError::Connect(Box::new(status)))?;
     Ok(connections.describe().await)
-}
-
-/// Asks a broker whether it would start with the configuration file that follows from the spec. Returns why
-/// not. Any broker will do, because all have the same version, or the answer does not count.
-pub(crate) async fn config_error(
-    desired: &DesiredCluster,
-    responses: &AdminResponses,
-    memory: &ClusterMemory,
-) -> Result<Option<String>, ReconcileError> {
-    let (Some(connections), Some(node)) = (&memory.connections, responses.nodes.keys().next())
-    else {
-        return Ok(None);
-    };
-    // Without an answer the file must not be written: a node that stops would not start again.
-    connections
-        .check_config_file(*node, config_file(desired))
-        .await
-        .map_err(|status| ReconcileError::CheckConfig(Box::new(status)))
 }
 
 /// The addresses of the running brokers.

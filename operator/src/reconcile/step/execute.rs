@@ -23,6 +23,7 @@ use crate::reconcile::common::error::{
 use crate::reconcile::common::memory::ClusterMemory;
 use crate::reconcile::common::memory::balance_check::BalanceCheck;
 use crate::reconcile::common::memory::refused_steps::StepOutcome;
+use crate::reconcile::common::reasons::CONFIG_REFUSED;
 use crate::reconcile::common::{events, patch};
 use crate::reconcile::observe::dereference::ObservedObjects;
 
@@ -567,7 +568,7 @@ fn failure_outcome(step: &Step, status: &Status) -> StepOutcome {
             ),
         }),
         (Step::SetConfigs { .. }, Code::InvalidArgument) => StepOutcome::Refused(Problem {
-            reason: "ConfigRefused",
+            reason: CONFIG_REFUSED,
             message: format!(
                 "The brokers refuse a setting in spec.config: {why}. No setting was changed. Correct spec.config."
             ),

@@ -200,59 +200,6 @@ fn a_mark_on_a_pod_is_about_the_claim_that_the_pod_was_created_with() {
 }
 
 #[test]
-fn a_misspelled_setting_is_found_before_a_node_is_stopped() {
-    let mut observed = observed(&[("main", 0, 3)], &[("main", 3)], &MAIN);
-    observed.pods = vec![Arc::new(pod("2026-01-01T00:00:00Z"))];
-    let mut responses = responses(&SERVING[..3]);
-    let known = NodesConfig {
-        name: "num.partitions".to_owned(),
-        ..NodesConfig::default()
-    };
-    responses.settings = Some(vec![known]);
-    let mut obstacle = |image: &str, name: &str| {
-        let mut cluster: ChronikCluster = observed.cluster.as_ref().clone();
-        cluster.spec.image = Some(image.to_owned());
-        cluster.spec.config = [(name.to_owned(), "3".to_owned())].into();
-        observed.cluster = Arc::new(cluster);
-        let state = state(&observed, &responses);
-        state.pools[0].template_obstacle.clone()
-    };
-    assert_eq!(obstacle("chronik:1", "num.partitions"), None);
-    assert_eq!(
-        obstacle("chronik:1", "num.partitons").as_deref(),
-        Some("the brokers know no setting num.partitons")
-    );
-    assert_eq!(
-        obstacle("chronik:2", "num.partitons"),
-        None,
-        "the new version may know it"
-    );
-    assert_eq!(
-        obstacle("chronik:1", "chronik.durability"),
-        None,
-        "the brokers list only Kafka's settings"
-    );
-}
-
-#[test]
-fn a_setting_with_which_brokers_would_not_start_is_found_before_a_node_is_stopped() {
-    let mut observed = observed(&[("main", 0, 3)], &[("main", 3)], &MAIN);
-    observed.pods = vec![Arc::new(pod("2026-01-01T00:00:00Z"))];
-    let error = "invalid value \"many\" for num.partitions".to_owned();
-    let mut responses = responses(&SERVING[..3]);
-    responses.config_error = Some(error.clone());
-    let mut obstacle = |image: &str| {
-        let mut cluster: ChronikCluster = observed.cluster.as_ref().clone();
-        cluster.spec.image = Some(image.to_owned());
-        observed.cluster = Arc::new(cluster);
-        let state = state(&observed, &responses);
-        state.pools[0].template_obstacle.clone()
-    };
-    assert_eq!(obstacle("chronik:1"), Some(error));
-    assert_eq!(obstacle("chronik:2"), None, "the new version may accept it");
-}
-
-#[test]
 fn a_claim_holds_nothing_only_if_nothing_can_be_restored_to_it() {
     let phase = |phase: &str, spec: Value| {
         let claim = json!({ "metadata": {}, "spec": spec, "status": { "phase": phase } });

@@ -102,17 +102,16 @@ fn is_already_reported(cluster: &ChronikCluster, operation: &Operation) -> bool 
     let is_same = status.operation.as_ref().is_some_and(|before| {
         before.kind == operation.kind && before.progress == operation.progress_text()
     });
-    is_same && is_reported(cluster, REASON)
+    is_same && reported(cluster, REASON).is_some()
 }
 
-/// Whether the status says that the current spec is `Stalled` for a reason.
-pub(crate) fn is_reported(cluster: &ChronikCluster, reason: &str) -> bool {
+/// The condition `Stalled`, if the status says that the current spec is stalled for this reason.
+pub(crate) fn reported<'a>(cluster: &'a ChronikCluster, reason: &str) -> Option<&'a Condition> {
     let is_stalled =
-        |it: &Condition| it.type_ == STALLED && it.status == "True" && it.reason == reason;
-    cluster.status.as_ref().is_some_and(|status| {
-        status.observed_generation == cluster.metadata.generation
-            && status.conditions.iter().any(is_stalled)
-    })
+        |it: &&Condition| it.type_ == STALLED && it.status == "True" && it.reason == reason;
+    let status = cluster.status.as_ref();
+    let status = status.filter(|it| it.observed_generation == cluster.metadata.generation)?;
+    status.conditions.iter().find(is_stalled)
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::deadline::is_reported;
+use super::deadline::reported;
 use crate::crd::ChronikCluster;
 use crate::lifecycle::{
     MACHINE_CORDONED, MACHINE_DOWN, POD_CANNOT_START, Problem, VOLUME_LOST, VOLUME_OFFLINE,
@@ -67,7 +67,7 @@ impl TransientProblems {
             };
             let (first, last) = self.seen.entry(problem.reason).or_insert_with(|| {
                 // Another operator may have waited already.
-                let is_old = is_reported(cluster, problem.reason);
+                let is_old = reported(cluster, problem.reason).is_some();
                 (if is_old { now - period } else { now }, now)
             });
             *last = now;

@@ -54,8 +54,6 @@ pub(crate) struct ClusterMemory {
     pub(crate) progress: Option<Progress>,
     /// Transient problems.
     pub(crate) seen_problems: TransientProblems,
-    /// Whether the brokers don't know a setting in the spec, so that the configuration file stays.
-    pub(crate) keeps_config: bool,
     /// Steps that are not retried for a while.
     pub(crate) refused_steps: RefusedSteps,
     /// What the API server has recently said about new pods.

@@ -171,6 +171,9 @@ impl Metadata {
 
     fn alter_acls(&mut self, request: AlterAclsRequest) -> Result<AlterAclsResponse, Status> {
         self.check(request.operator_epoch)?;
+        if request.create.iter().any(|it| it.host == "nowhere") {
+            return Err(Status::invalid_argument("invalid host"));
+        }
         let before = self.acls.clone();
         for filter in request.delete {
             self.acls.retain(|acl| acl.principal != filter.principal());
@@ -211,6 +214,9 @@ impl Metadata {
             let reason = MetadataValue::from_static(ErrorReason::MirrorTopic.as_str_name());
             status.metadata_mut().insert(REASON_KEY, reason);
             return Err(status);
+        }
+        if request.configs.values().any(|it| it == "forever") {
+            return Err(Status::invalid_argument("invalid value"));
         }
         let before = self.topics.get(&request.topic).cloned();
         let topic = self.topics.entry(request.topic).or_insert_with(|| Topic {

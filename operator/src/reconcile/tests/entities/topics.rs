@@ -48,6 +48,32 @@ async fn only_settings_from_the_spec_are_reset() {
 }
 
 #[tokio::test]
+async fn a_refused_spec_changes_no_setting_even_when_it_is_taken_back() {
+    for (value, reason) in [
+        (json!("forever"), "False Refused"),
+        (json!({ "days": 7 }), "False InvalidConfig"),
+    ] {
+        let mut fixture = Fixture::start().await;
+        let own = json!({ "config": { "segment.ms": 60_000 } });
+        fixture.apply("orders", own).await;
+        for topic in fixture.brokers.metadata().topics.values_mut() {
+            topic.configs.insert("retention.ms".into(), "-1".into());
+        }
+        let before = fixture.brokers.metadata().topics.clone();
+        let refused = json!({ "config": { "segment.ms": null, "retention.ms": value } });
+        fixture.apply("orders", refused).await;
+        assert_eq!(fixture.ready("orders"), reason);
+        assert_eq!(fixture.brokers.metadata().topics, before);
+
+        fixture.restart().await;
+        let former = json!({ "config": { "segment.ms": 60_000, "retention.ms": null } });
+        fixture.apply("orders", former).await;
+        assert_eq!(fixture.ready("orders"), "True Applied");
+        assert_eq!(fixture.brokers.metadata().topics, before, "{value}");
+    }
+}
+
+#[tokio::test]
 async fn a_check_repairs_the_topic_and_writes_only_an_event_about_that() {
     let mut fixture = Fixture::start().await;
     fixture

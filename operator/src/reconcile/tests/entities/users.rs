@@ -204,6 +204,30 @@ async fn the_brokers_get_no_password_that_the_secret_lacks() {
 }
 
 #[tokio::test]
+async fn a_spec_with_a_refused_acl_gives_no_login_and_can_still_take_one_away() {
+    let spec = |host: &str| {
+        let resource = json!({ "type": "topic", "name": "salaries" });
+        let rule =
+            json!({ "type": "deny", "resource": resource, "operations": ["Read"], "host": host });
+        json!({ "authentication": { "type": "scram-sha-512" }, "authorization": { "acls": [rule] } })
+    };
+    let mut fixture = Fixture::start().await;
+    let has_login = |fixture: &Fixture| fixture.brokers.metadata().passwords.contains_key("app");
+    fixture.apply("app", spec("nowhere")).await;
+    assert_eq!(fixture.ready("app"), "False Refused");
+    assert!(!has_login(&fixture));
+    assert_eq!(fixture.server.get("secrets", "app"), None);
+
+    fixture.apply("app", spec("*")).await;
+    fixture.apply("app", spec("nowhere")).await;
+    assert!(has_login(&fixture));
+    fixture
+        .apply("app", json!({ "authentication": null }))
+        .await;
+    assert!(!has_login(&fixture));
+}
+
+#[tokio::test]
 async fn a_password_follows_the_secret_that_it_is_from() {
     let mut fixture = Fixture::start().await;
     fixture.apply("app", password_from("vault")).await;

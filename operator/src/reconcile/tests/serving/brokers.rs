@@ -1,5 +1,6 @@
 //! The admin service of a Raft leader in memory, with the calls for rolls and rebalances.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Router;
@@ -8,6 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::task::JoinSet;
+use tonic::Status;
 use tonic::transport::{Identity, ServerTlsConfig};
 
 use crate::admin::proto::{self, RaftRole, RebalanceState};
@@ -16,6 +18,14 @@ use crate::reconcile::tests::grpc::{admin_route, serve};
 
 /// How many partitions prefer each node as their leader.
 pub(super) const LEADERS: u32 = 4;
+
+/// The settings that the brokers know. All are numbers or booleans.
+const SETTINGS: [&str; 4] = [
+    "auto.leader.rebalance.enable",
+    "log.retention.ms",
+    "min.insync.replicas",
+    "num.partitions",
+];
 
 #[derive(Default)]
 pub(super) struct FakeCluster {
@@ -43,6 +53,10 @@ pub(super) struct FakeCluster {
     pub(super) rebalance: Option<proto::Rebalance>,
     pub(super) cluster_version: u32,
     pub(super) object_storage: Option<proto::ObjectStorage>,
+    /// The dynamic settings that are set.
+    pub(super) settings: BTreeMap<String, String>,
+    /// Whether the brokers are too old to check a configuration file.
+    pub(super) accepts_any_file: bool,
     /// How often the load was checked.
     pub(super) checks: u32,
     /// The requests that would have written to the metadata.
@@ -112,13 +126,22 @@ fn routes(it: &Arc<Mutex<FakeCluster>>) -> Router {
         safe: true,
         ..proto::IsSafeToStopResponse::default()
     };
+    let cluster = Arc::clone(it);
     Router::new()
         .merge(route("DescribeNode", it, |it, ()| it.describe_node()))
         .merge(route("DescribeCluster", it, |it, ()| it.describe()))
         .merge(route("ListUnhealthyPartitions", it, |it, ()| {
             it.unhealthy()
         }))
-        .merge(route("CheckConfigFile", it, |_, ()| ()))
+        .merge(route("CheckConfigFile", it, |it, request| {
+            it.check_file(&request)
+        }))
+        .merge(route("DescribeConfigs", it, |it, ()| {
+            it.describe_settings()
+        }))
+        .merge(admin_route("SetConfigs", move |request| {
+            cluster.lock().set_settings(request)
+        }))
         .merge(route("AcquireOperatorLease", it, |_, ()| ()))
         .merge(route("IsSafeToStop", it, safe))
         .merge(route("PrepareStop", it, FakeCluster::prepare_stop))
@@ -131,7 +154,52 @@ fn routes(it: &Arc<Mutex<FakeCluster>>) -> Router {
         }))
 }
 
+/// Why the brokers refuse a setting.
+fn setting_error((name, value): (&String, &String)) -> Option<String> {
+    if !SETTINGS.contains(&name.as_str()) {
+        return Some(format!("unknown setting {name}"));
+    }
+    let is_valid = value.parse::<i64>().is_ok() || value.parse::<bool>().is_ok();
+    (!is_valid).then(|| format!("invalid value {value} for {name}"))
+}
+
 impl FakeCluster {
+    fn check_file(
+        &self,
+        request: &proto::CheckConfigFileRequest,
+    ) -> proto::CheckConfigFileResponse {
+        let file: BTreeMap<String, BTreeMap<String, String>> =
+            serde_yaml::from_str(&request.content).expect("a map of settings");
+        let error = file["config"].iter().find_map(setting_error);
+        proto::CheckConfigFileResponse {
+            error: error.filter(|_| !self.accepts_any_file),
+        }
+    }
+
+    fn describe_settings(&self) -> proto::DescribeConfigsResponse {
+        let describe = |name: &str| proto::NodesConfig {
+            name: name.to_owned(),
+            value: self.settings.get(name).cloned(),
+            is_set: self.settings.contains_key(name),
+            ..proto::NodesConfig::default()
+        };
+        proto::DescribeConfigsResponse {
+            configs: SETTINGS.map(describe).into(),
+        }
+    }
+
+    fn set_settings(&mut self, request: proto::SetConfigsRequest) -> Result<(), Status> {
+        if let Some(why) = request.values.iter().find_map(setting_error) {
+            return Err(Status::invalid_argument(why));
+        }
+        if !request.validate_only {
+            self.settings.extend(request.values);
+            self.settings
+                .retain(|name, _| !request.reset.contains(name));
+        }
+        Ok(())
+    }
+
     fn describe_node(&self) -> proto::DescribeNodeResponse {
         proto::DescribeNodeResponse {
             cluster_id: self.id.clone(),

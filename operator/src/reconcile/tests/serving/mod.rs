@@ -9,6 +9,7 @@ mod machines;
 mod object_storage;
 mod on_call;
 mod permissions;
+mod settings;
 mod zones;
 
 use parking_lot::MutexGuard;
