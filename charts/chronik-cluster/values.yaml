@@ -29,10 +29,8 @@ suspend: false
 # Number of nodes that vote in the Raft group for the metadata: 1, 3 or 5.
 metadataVoters: 3
 
-# Broker settings under Kafka's names.
-config:
-  default.replication.factor: "3"
-  min.insync.replicas: "2"
+# Broker settings under Kafka's names, such as {num.partitions: 6}.
+config: {}
 
 # Listeners for Kafka clients. At least one is Internal. docs/kubernetes/listeners.md explains TLS, authentication and access
 # from outside.

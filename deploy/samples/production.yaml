@@ -66,8 +66,6 @@ spec:
   authorization:
     superUsers: []
   config:
-    default.replication.factor: "3"
-    min.insync.replicas: "2"
     num.partitions: "6"
     auto.create.topics.enable: "false"
     log.retention.ms: "604800000"

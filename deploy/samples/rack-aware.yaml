@@ -46,6 +46,4 @@ spec:
                 chronik.io/pool: large
   metadataVoters: 3
   config:
-    default.replication.factor: "3"
-    min.insync.replicas: "2"
     replica.selector.class: org.apache.kafka.common.replica.RackAwareReplicaSelector

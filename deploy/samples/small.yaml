@@ -11,6 +11,3 @@ spec:
       firstNodeId: 0
       storage:
         size: 1Gi
-  config:
-    default.replication.factor: "3"
-    min.insync.replicas: "2"

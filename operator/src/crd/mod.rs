@@ -65,7 +65,8 @@ pub use pool::{ClaimTemplate, DataVolume, Pool, Storage};
 pub use schema_registry::SchemaRegistry;
 pub use status::{
     BACKUP_HEALTHY, BALANCED, ChronikClusterStatus, DATA_SAFE, LISTENERS_READY, ListenerStatus,
-    MetadataStatus, NodeStatus, OperationStatus, READY, RECONCILING, STALLED, ZONE_REDUNDANT,
+    MetadataStatus, NodeStatus, OperationStatus, READY, RECONCILING, SINGLE_NODE, SINGLE_REPLICA,
+    STALLED, ZONE_REDUNDANT,
 };
 pub use template::{AdditionalVolume, DnsPolicy, PoolTemplate};
 pub use topic::{ChronikTopic, ChronikTopicSpec, ChronikTopicStatus, TopicDeletionPolicy};

@@ -14,8 +14,12 @@ pub const READY: &str = "Ready";
 pub const RECONCILING: &str = "Reconciling";
 /// Condition type: the operator can't continue until a person acts. The message says what to do.
 pub const STALLED: &str = "Stalled";
-/// Condition type: every partition has all its replicas in sync.
+/// Condition type: every partition has several replicas, and all are in sync.
 pub const DATA_SAFE: &str = "DataSafe";
+/// The reason of [`DATA_SAFE`] if all replicas are in sync, but a topic has only one.
+pub const SINGLE_REPLICA: &str = "SingleReplica";
+/// The same in a cluster of one node, where no topic can have more.
+pub const SINGLE_NODE: &str = "SingleNode";
 /// Condition type: all nodes have the listeners and the authorization of the spec, with their addresses.
 pub const LISTENERS_READY: &str = "ListenersReady";
 /// Condition type: the load of the nodes is even.
@@ -50,7 +54,7 @@ pub struct ChronikClusterStatus {
     pub observed_generation: Option<i64>,
     /// Conditions of the cluster. `Ready`: it matches its spec and serves clients. `Reconciling`:
     /// the operator is changing it. `Stalled`: the operator can't continue until a person acts, and
-    /// the message says what to do. `DataSafe`: every partition has all its replicas in sync.
+    /// the message says what to do. `DataSafe`: every partition has several replicas, and all are in sync.
     /// `ListenersReady`: all nodes have the listeners and the authorization of the spec. `Balanced`:
     /// the load of the nodes is even. It is present with `rebalance: Continuous`, or while a node has
     /// no partitions. `BackupHealthy`: the last backup is recent and complete. It is present with

@@ -79,7 +79,7 @@ impl MachineTest {
         pool["storage"]["storageClassName"] = self.namespace.name().into();
         pool["template"] = machine::pod_template(self.namespace.name());
         let config = json!({
-            "default.replication.factor": "3", "min.insync.replicas": "2", "offsets.topic.num.partitions": "4",
+            "offsets.topic.num.partitions": "4",
         });
         let overrides = json!({ "pools": [pool], "config": config, "deletionPolicy": "Delete" });
         self.namespace

@@ -158,7 +158,7 @@ impl CrashTest {
         let mut pool = pool("main", 0);
         pool["storage"]["storageClassName"] = self.namespace.name().into();
         let config = json!({
-            "default.replication.factor": "3", "min.insync.replicas": "2", "offsets.topic.num.partitions": "4",
+            "offsets.topic.num.partitions": "4",
         });
         let overrides = json!({
             "pools": [pool], "config": config, "deletionPolicy": "Delete", "rebalance": "OnScale",

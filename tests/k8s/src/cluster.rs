@@ -22,11 +22,7 @@ pub fn cluster_spec(nodes: i32) -> Value {
     json!({
         "pools": [{ "name": "main", "replicas": nodes, "firstNodeId": 0, "storage": { "size": "1Gi" } }],
         "metadataVoters": if nodes < 3 { 1 } else { 3 },
-        "config": {
-            "default.replication.factor": "3",
-            "min.insync.replicas": "2",
-            "offsets.topic.num.partitions": "4",
-        },
+        "config": { "offsets.topic.num.partitions": "4" },
         "deletionPolicy": "Delete",
     })
 }
@@ -69,10 +65,16 @@ impl Cluster {
 
     /// Whether the cluster is as the newest spec says, and the operator has nothing left to do.
     pub fn is_settled(resource: &Value) -> bool {
+        // These reasons of `DataSafe` mean that all replicas are in sync. Many tests have a topic with one.
+        let is_in_sync = |it: &Value| {
+            let reasons = ["InSync", "SingleReplica", "SingleNode"];
+            it["type"] == "DataSafe" && reasons.iter().any(|reason| it["reason"] == *reason)
+        };
+        let conditions = resource["status"]["conditions"].as_array();
         resource["status"]["observedGeneration"] == resource["metadata"]["generation"]
             && is_condition_true(resource, "Ready")
             && !is_condition_true(resource, "Reconciling")
-            && is_condition_true(resource, "DataSafe")
+            && conditions.is_some_and(|all| all.iter().any(is_in_sync))
             && resource["status"]["operation"].is_null()
     }
 

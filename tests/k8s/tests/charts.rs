@@ -231,6 +231,19 @@ fn the_samples_and_the_default_cluster_can_be_scaled() {
     assert_eq!(objects(&own)[0]["spec"]["replicas"], Value::Null);
 }
 
+/// So `make e2e` shows with the sample that the README's cluster survives the loss of a volume.
+#[test]
+fn the_first_cluster_of_a_user_is_the_small_sample_and_has_no_settings() {
+    let read = |file: &str| std::fs::read_to_string(path(file)).expect("the file exists");
+    let sample = objects(&read("deploy/samples/small.yaml"));
+    assert_eq!(sample[0]["spec"]["config"], Value::Null);
+    for file in ["README.md", "charts/chronik-operator/templates/NOTES.txt"] {
+        let text = read(file);
+        let manifest = text.split("EOF\n").nth(1).expect("a here-document");
+        assert_eq!(objects(manifest), sample, "{file}");
+    }
+}
+
 /// The first pool's template in the production sample.
 fn production_template() -> Value {
     let text = std::fs::read_to_string(path("deploy/samples/production.yaml"));

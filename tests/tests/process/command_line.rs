@@ -342,6 +342,10 @@ fn cluster_status_shows_the_node_and_its_partitions() {
         shown.contains("1 node, 1 topic, 2 partitions\nall partitions are in sync\n"),
         "{shown}"
     );
+    assert!(
+        shown.contains("1 topic with one replica would not"),
+        "{shown}"
+    );
 }
 
 #[test]

@@ -33,6 +33,8 @@ use chronik_server::admin::proto::{
 /// Long lists are cut to this many rows in text output. JSON output has all rows that the service
 /// sends.
 const MAX_ROWS: usize = 20;
+/// The same for the names in a line.
+const MAX_NAMES: usize = 5;
 /// How long a node that knows of damage may take to get the newest metadata.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -64,6 +66,9 @@ pub(super) struct ClusterStatus {
     unhealthy: Vec<UnhealthyRow>,
     /// The number of all unhealthy partitions.
     unhealthy_total: u32,
+    /// The topics with a partition that has only one replica. The service sends at most a hundred.
+    unreplicated_topics: Vec<String>,
+    unreplicated_topics_total: u32,
     doubted_clocks: Vec<ClockRow>,
     drains: Vec<DrainRow>,
     /// The running rebalance, or else the last one.
@@ -129,8 +134,10 @@ impl ClusterStatus {
             without_intact_copy,
             not_spread,
         } = answer.partitions.unwrap_or_default();
+        let available_cluster_version = available_version(&answer);
+        let unreplicated = answer.unreplicated_topics.unwrap_or_default();
         Self {
-            available_cluster_version: available_version(&answer),
+            available_cluster_version,
             cluster_id: answer.cluster_id,
             answered_by: answer.answered_by,
             cluster_version: answer.cluster_version,
@@ -154,6 +161,8 @@ impl ClusterStatus {
                 .map(UnhealthyRow::from)
                 .collect(),
             unhealthy_total: unhealthy.total,
+            unreplicated_topics: unreplicated.names,
+            unreplicated_topics_total: unreplicated.total,
             moves,
             doubted_clocks: answer
                 .doubted_clocks
@@ -242,6 +251,7 @@ fn to_text(status: &ClusterStatus) -> String {
         ));
     }
     lines.extend(partition_summary(status));
+    lines.extend(unreplicated_line(status));
     lines.extend(rack_lines(status));
     lines.extend(status.available_cluster_version.map(|version| {
         format!("all nodes support cluster version {version}: `chronik cluster upgrade` enables it")
@@ -314,6 +324,31 @@ fn to_text(status: &ClusterStatus) -> String {
         ]);
     }
     text
+}
+
+/// Names the topics that would not survive the loss of one disk.
+fn unreplicated_line(status: &ClusterStatus) -> Option<String> {
+    let (all, total) = (
+        &status.unreplicated_topics,
+        status.unreplicated_topics_total,
+    );
+    if total == 0 {
+        return None;
+    }
+    let shown = &all[..MAX_NAMES.min(all.len())];
+    let more = match (total as usize).saturating_sub(shown.len()) {
+        0 => String::new(),
+        more => format!(" and {more} more"),
+    };
+    let advice = match status.nodes.len().min(3) {
+        0 | 1 => "more replicas need more nodes".to_owned(),
+        replicas => format!("`chronik topic reassign TOPIC -r {replicas}` adds replicas"),
+    };
+    Some(format!(
+        "{} with one replica would not survive the loss of a disk ({}{more}): {advice}",
+        count_of(total.into(), "topic"),
+        shown.join(", ")
+    ))
 }
 
 /// What keeps the cluster from surviving the loss of a rack.
@@ -454,7 +489,7 @@ mod tests {
     use super::*;
     use chronik_server::admin::proto::{
         Degradation, Drain, DrainState, Node, OperatorLease, RaftGroup, RaftMember, RaftProgress,
-        RaftRole, StopGrant,
+        RaftRole, StopGrant, UnreplicatedTopics,
     };
 
     fn answer() -> DescribeClusterResponse {
@@ -642,6 +677,26 @@ mod tests {
                 "node 1 has no rack, but others have: its replicas may share a rack with theirs",
             ]
         );
+    }
+
+    #[test]
+    fn topics_with_one_replica_are_named_with_what_the_nodes_allow() {
+        for (nodes, advice) in [
+            (1, "more replicas need more nodes"),
+            (2, "`chronik topic reassign TOPIC -r 2` adds replicas"),
+            (5, "`chronik topic reassign TOPIC -r 3` adds replicas"),
+        ] {
+            let names = ('a'..='g').map(String::from).collect();
+            let answer = DescribeClusterResponse {
+                nodes: vec![Node::default(); nodes],
+                unreplicated_topics: Some(UnreplicatedTopics { names, total: 200 }),
+                ..answer()
+            };
+            let expected = format!(
+                "200 topics with one replica would not survive the loss of a disk (a, b, c, d, e and 195 more): {advice}"
+            );
+            assert_eq!(to_text(&healthy(answer)).lines().nth(2), Some(&*expected));
+        }
     }
 
     #[test]

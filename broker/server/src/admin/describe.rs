@@ -218,6 +218,7 @@ impl AdminService {
                 epoch: lease.epoch,
             }),
             throttle_bytes_per_second: image.reassignment_throttle(),
+            unreplicated_topics: health::unreplicated_topics(&image),
             widest_topic: widest_topic(&image),
             rebalance: describe_rebalance(&image, &sizes),
             rebuild: self.describe_rebuild(&image),

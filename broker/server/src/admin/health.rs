@@ -1,4 +1,5 @@
-//! Unhealthy partitions: offline, without an intact copy, below their minimum ISR, or under-replicated.
+//! Unhealthy partitions: offline, without an intact copy, below their minimum ISR, or under-replicated. Also the
+//! topics that have only one copy.
 
 use std::cmp::Reverse;
 
@@ -10,6 +11,8 @@ use super::proto::{self, PartitionHealth};
 
 /// The maximum number of partitions in a response. The others are only counted.
 const MAX_LISTED_PARTITIONS: usize = 1000;
+/// The same for topics.
+const MAX_LISTED_TOPICS: usize = 100;
 
 /// The problems of a partition. Several can be true at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,14 +32,9 @@ struct PartitionProblems {
 impl PartitionProblems {
     fn of(partition: &PartitionRegistration, min_insync: MinInsync) -> Self {
         let minimum = partition.minimum_for_clients(min_insync);
-        // A replica that a reassignment adds is not a problem while it is not in sync.
-        let adding = partition
-            .adding()
-            .filter(|node| !partition.isr.contains(node))
-            .count();
         Self {
             minimum,
-            under_replicated: partition.isr.len() + adding < partition.replicas.len(),
+            under_replicated: partition.isr.len() < established_replicas(partition),
             under_minimum: partition.isr.len() < minimum,
             offline: partition.leader.is_none(),
             no_intact_copy: lacks_intact_copy(partition),
@@ -62,6 +60,28 @@ impl PartitionProblems {
             _ => None,
         }
     }
+}
+
+/// The number of replicas, without those that a reassignment adds while they are not in sync.
+fn established_replicas(partition: &PartitionRegistration) -> usize {
+    let copying = partition.adding();
+    let copying = copying.filter(|node| !partition.isr.contains(node));
+    partition.replicas.len() - copying.count()
+}
+
+/// The topics with a partition that has only one replica, or will have after its reassignment.
+pub fn unreplicated_topics(image: &Image) -> Option<proto::UnreplicatedTopics> {
+    let has_one_copy =
+        |it: &PartitionRegistration| established_replicas(it).min(it.target().len()) < 2;
+    let topics = image.topics();
+    let topics = topics.filter(|topic| topic.partitions.iter().any(has_one_copy));
+    let mut names: Vec<&str> = topics.map(|topic| &*topic.name).collect();
+    names.sort_unstable();
+    let listed = names.iter().take(MAX_LISTED_TOPICS);
+    (!names.is_empty()).then(|| proto::UnreplicatedTopics {
+        names: listed.map(|name| (*name).to_owned()).collect(),
+        total: names.len() as u32,
+    })
 }
 
 /// Counts all partitions, and those with each problem.

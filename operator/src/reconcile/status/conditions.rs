@@ -7,7 +7,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
 use super::listeners::ListenerReport;
 use super::results::ReconcileResults;
-use crate::crd::{ChronikClusterStatus, DATA_SAFE, LISTENERS_READY, READY, RECONCILING, STALLED};
+use crate::admin::proto::DescribeClusterResponse;
+use crate::crd::{
+    ChronikClusterStatus, DATA_SAFE, LISTENERS_READY, READY, RECONCILING, SINGLE_NODE,
+    SINGLE_REPLICA, STALLED,
+};
 use crate::lifecycle::{self, ClusterMetadata, ClusterState};
 use crate::text::{count, first_names};
 
@@ -113,6 +117,7 @@ pub(crate) fn conditions(
         decision,
         recent_problem,
         listeners,
+        responses,
         ..
     } = results;
     let ready = ready_condition(results, ready, desired);
@@ -150,7 +155,7 @@ pub(crate) fn conditions(
             "No problem needs your attention.",
         ),
     };
-    let data_safe = data_safe_condition(state.as_ref());
+    let data_safe = data_safe_condition(state.as_ref(), responses.cluster.as_ref());
     let listeners = listeners_condition(listeners.as_ref());
     [ready, reconciling, stalled, data_safe, listeners]
 }
@@ -224,7 +229,10 @@ fn one_line(text: &str) -> String {
     }
 }
 
-fn data_safe_condition(state: Option<&ClusterState>) -> NewCondition {
+fn data_safe_condition(
+    state: Option<&ClusterState>,
+    cluster: Option<&DescribeClusterResponse>,
+) -> NewCondition {
     let Some(metadata) = state.and_then(|state| state.metadata.as_ref()) else {
         if state.is_some_and(|state| state.suspended) {
             let message = "The nodes are stopped, and report nothing.";
@@ -233,14 +241,45 @@ fn data_safe_condition(state: Option<&ClusterState>) -> NewCondition {
         let message = "There is no Raft leader to report the state of the partitions.";
         return NewCondition::unknown(DATA_SAFE, "NoLeader", message);
     };
-    // A degraded node leaves the ISRs, so it explains why replicas are not in sync.
     let mut condition = partitions_condition(metadata);
+    if let Some((reason, sentences)) = cluster.and_then(unreplicated_topics) {
+        let message = format!("{} {sentences}", condition.message);
+        // Replicas that are missing now matter more, and people wait for that to end.
+        let is_in_sync = condition.status == "True";
+        let reason = if is_in_sync {
+            reason
+        } else {
+            &condition.reason
+        };
+        condition = NewCondition::new(DATA_SAFE, false, reason, message);
+    }
+    // A degraded node leaves the ISRs, so it explains why replicas are not in sync.
     let degraded = metadata.degraded.iter();
     let sentences = degraded.map(|(node, why)| format!(" Node {node} is degraded: {why}."));
     condition.message.extend(sentences);
     let note = state.and_then(lifecycle::eviction_note);
     condition.message.extend(note.map(|it| format!(" {it}")));
     condition
+}
+
+/// The reason and the message for topics that would not survive the loss of one volume. No step depends on them.
+fn unreplicated_topics(cluster: &DescribeClusterResponse) -> Option<(&'static str, String)> {
+    let topics = cluster.unreplicated_topics.as_ref()?;
+    let (reason, advice) = match cluster.nodes.len().min(3) {
+        0 | 1 => (SINGLE_NODE, "More replicas need more nodes.".to_owned()),
+        replicas => (
+            SINGLE_REPLICA,
+            format!(
+                "Run `chronik topic reassign TOPIC -r {replicas}`, or set replicas in the topic's ChronikTopic."
+            ),
+        ),
+    };
+    let message = format!(
+        "{} with one replica would not survive the loss of a volume: {}. {advice}",
+        count(topics.total, "topic"),
+        first_names(&topics.names, topics.total as usize)
+    );
+    Some((reason, message))
 }
 
 fn partitions_condition(metadata: &ClusterMetadata) -> NewCondition {

@@ -1,10 +1,10 @@
 //! The operator is installed with helm, upgraded, uninstalled and installed again. Clusters keep
 //! running.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use chronik_k8s_tests::cluster::cluster_spec;
+use chronik_k8s_tests::cluster::{CHANGE_TIMEOUT, cluster_spec};
 use chronik_k8s_tests::kube::{is_condition_true, kubectl};
 use chronik_k8s_tests::operator::{Release, image, image_tag};
 use chronik_k8s_tests::tool::path;
@@ -15,7 +15,7 @@ use crate::admission;
 
 #[test]
 #[ignore = "needs Kubernetes: make e2e"]
-fn a_new_cluster_accepts_clients_within_a_minute() {
+fn a_new_cluster_accepts_clients_within_a_minute_and_survives_the_loss_of_a_volume() {
     let operator = Operator::install();
     let namespace = operator.cluster_namespace();
     let cluster = Cluster {
@@ -72,6 +72,48 @@ fn a_new_cluster_accepts_clients_within_a_minute() {
     );
     assert_easy_to_operate(&cluster);
     admission::assert_refused_pods_stop_no_broker(&cluster);
+    assert_an_erased_volume_loses_no_record(&cluster);
+}
+
+/// The cluster is that of the README, and the topic has the default replicas.
+fn assert_an_erased_volume_loses_no_record(cluster: &Cluster) {
+    let namespace = &cluster.namespace;
+    cluster.chronik(&["topic", "create", "kept", "--partitions", "6"]);
+    // The keys reach every partition, and each node leads some.
+    let records: BTreeSet<String> = (0..100).map(|key| format!("{key}:value\n")).collect();
+    let exec = format!(
+        "exec -i {} -c chronik -- /chronik produce kept --key-separator :",
+        cluster.pod(0)
+    );
+    let input: String = records.iter().map(String::as_str).collect();
+    let produced = namespace.try_kubectl(&exec.split(' ').collect::<Vec<_>>(), &input);
+    produced.expect("chronik produce");
+
+    let pod = cluster.pod(1);
+    let claim = format!("data-{pod}");
+    let volume = || {
+        Some(
+            namespace.get("pvc", &claim)?["spec"]["volumeName"]
+                .as_str()?
+                .to_owned(),
+        )
+    };
+    let erased = volume().expect("the claim has a volume");
+    namespace.kubectl(&["delete", &format!("pvc/{claim}"), &format!("pod/{pod}")]);
+    wait_until(
+        "the node to serve from an empty volume",
+        CHANGE_TIMEOUT,
+        || {
+            let is_ready = |pod| is_condition_true(&pod, "Ready");
+            volume().is_some_and(|it| it != erased)
+                && namespace.get("pod", &pod).is_some_and(is_ready)
+        },
+    );
+    assert!(is_condition_true(&cluster.wait_until_settled(), "DataSafe"));
+    let options = ["--from-beginning", "--exit-at-end", "--format", "%k:%v"];
+    let read = cluster.chronik(&[&["consume", "kept"][..], &options].concat());
+    let read: BTreeSet<String> = read.split_inclusive('\n').map(str::to_owned).collect();
+    assert_eq!(read, records);
 }
 
 /// What only a real API server shows: the rules of the schema, aggregated roles, and events.

@@ -48,8 +48,8 @@ fn a_cluster_of_the_first_release_upgrades_under_load_though_its_rolling_restart
     let resource = cluster.apply_and_wait(&spec);
     assert_eq!(resource["status"]["ready"], "3/3");
     cluster.assert_all_pods_replaced(&restarted_pods);
-    cluster.wait_for_resource("cluster version 6", timeout, |resource| {
-        resource["status"]["metadata"]["clusterVersion"] == 6
+    cluster.wait_for_resource("cluster version 7", timeout, |resource| {
+        resource["status"]["metadata"]["clusterVersion"] == 7
     });
     loads.wait_for_acks(600);
     loads.stop_and_verify();

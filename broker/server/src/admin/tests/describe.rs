@@ -137,3 +137,28 @@ async fn the_topic_with_the_highest_replication_factor_is_named() {
         .expect("there is a topic");
     assert_eq!((widest.topic.as_str(), widest.replication_factor), ("t", 2));
 }
+
+#[tokio::test]
+async fn a_topic_is_named_while_a_partition_has_or_is_about_to_have_one_copy() {
+    let cluster = Cluster::of(3).await;
+    let unreplicated = async || {
+        let topics = cluster.describe().await.unreplicated_topics;
+        topics.map(|it| (it.names, it.total))
+    };
+    let named = Some((vec!["t".to_owned()], 1));
+    assert_eq!(unreplicated().await, None);
+    cluster.topic(&[&[0], &[0, 1]], 10).await;
+    assert_eq!(unreplicated().await, named);
+    assert_eq!(cluster.reassign(0, &[0, 2]).await, "");
+    assert_eq!(unreplicated().await, named, "the new replica is empty");
+    cluster.complete(0).await;
+    assert_eq!(unreplicated().await, None);
+    cluster.fence(2).await;
+    assert_eq!(
+        unreplicated().await,
+        None,
+        "a node that is down keeps its copy"
+    );
+    assert_eq!(cluster.reassign(1, &[1]).await, "");
+    assert_eq!(unreplicated().await, named);
+}

@@ -53,6 +53,7 @@ pub(super) struct FakeCluster {
     pub(super) rebalance: Option<proto::Rebalance>,
     pub(super) cluster_version: u32,
     pub(super) object_storage: Option<proto::ObjectStorage>,
+    pub(super) unreplicated_topics: Option<proto::UnreplicatedTopics>,
     /// The dynamic settings that are set.
     pub(super) settings: BTreeMap<String, String>,
     /// Whether the brokers are too old to check a configuration file.
@@ -241,6 +242,7 @@ impl FakeCluster {
                 leaders_left: 0,
             }),
             rebalance: self.rebalance.clone(),
+            unreplicated_topics: self.unreplicated_topics.clone(),
             ..proto::DescribeClusterResponse::default()
         }
     }

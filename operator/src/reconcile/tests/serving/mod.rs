@@ -4,6 +4,7 @@ mod admission;
 mod balancing;
 mod brokers;
 mod cloud_identity;
+mod data_safe;
 mod evictions;
 mod machines;
 mod object_storage;
