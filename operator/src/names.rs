@@ -18,7 +18,7 @@ pub const POOL: &str = "chronik.io/pool";
 /// Label of a pod: all replicas of the cluster were in sync after the pod had started. The disruption
 /// budget counts only such pods as available.
 pub const IN_SYNC: &str = "chronik.io/in-sync";
-/// Label of the only pod whose replicas lag, while it may be evicted: its UID. The disruption budgets leave
+/// Label of the one pod that may be evicted while no other may: its UID. The disruption budgets leave
 /// it out as long as they name the same UID.
 pub const EVICTABLE: &str = "chronik.io/evictable";
 /// Label: the ordinal of a pod, set by the StatefulSet controller.

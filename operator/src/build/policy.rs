@@ -122,8 +122,9 @@ fn port(number: i32) -> Value {
     json!({ "port": number, "protocol": "TCP" })
 }
 
-/// Allows one eviction at a time while all data is safe, and none otherwise. Pods that are not ready
-/// can always be evicted.
+/// Allows one eviction at a time while all data is safe, and none otherwise. That holds for pods that are not
+/// ready, too: the last node that runs is cut off from the others, and so is not ready. This can't wait for an
+/// operator, which may have been lost with them.
 ///
 /// A pod is ready before its replicas are in sync, so readiness alone would allow the next eviction too
 /// early. Therefore the first budget counts only pods with the label [`names::IN_SYNC`], which the
@@ -176,7 +177,7 @@ fn budget(
                 "matchLabels": names::selector(&desired.name),
                 "matchExpressions": expressions,
             },
-            "unhealthyPodEvictionPolicy": "AlwaysAllow",
+            "unhealthyPodEvictionPolicy": "IfHealthyBudget",
         },
     });
     Object::new(Kind::PodDisruptionBudget, value)

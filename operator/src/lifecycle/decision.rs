@@ -49,7 +49,7 @@ pub enum Step {
     DeleteStatefulSet { pool: String },
     /// Creates a missing pod and its claims from the StatefulSet, whose controller does not get to it.
     CreatePod { pool: String, ordinal: i32 },
-    /// Evicts pods whose brokers are not running.
+    /// Deletes pods whose brokers are not running. The disruption budgets may refuse their eviction.
     ReplaceDead(Vec<PodRef>),
     /// Asks the cluster for a stop grant for a node.
     PrepareStop(i32),

@@ -2,7 +2,7 @@
 //! that is not. Its machine may be the cause, and must not be the one that can't be drained.
 
 use super::decision::PodRef;
-use super::state::{ClusterMetadata, ClusterState};
+use super::state::{ClusterMember, ClusterMetadata, ClusterState, PodState};
 use super::{is_healthy, problems, suspension, voters};
 
 /// What the brokers say about a stop of the [only node that lags](only_lagging_node).
@@ -28,17 +28,24 @@ fn do_pods_return(state: &ClusterState) -> bool {
         && problems::wrong_identities(state).is_empty()
 }
 
-/// The node whose replicas are the only ones that are not in sync, if its pod is ready and all other nodes
-/// serve. A pod that is not ready can always be evicted.
+/// The only node that is down or has replicas that are not in sync, if its pod is on a machine.
 pub fn only_lagging_node(state: &ClusterState) -> Option<i32> {
-    let metadata = state.metadata.as_ref()?;
-    let mut lagging = metadata.members.iter().filter(|it| it.1.out_of_sync > 0);
-    let (&id, _) = lagging.next()?;
-    let pod = state.nodes.get(&id)?.pod.as_ref()?;
-    let is_only_one = lagging.next().is_none() && state.down().iter().all(|it| *it == id);
-    let is_ready = pod.ready && !pod.terminating;
-    (is_only_one && is_ready && metadata.under_replicated > 0 && metadata.offline == 0)
-        .then_some(id)
+    let metadata = state.metadata.as_ref().filter(|it| it.offline == 0)?;
+    let mut nodes = state.down();
+    // The replicas of a node that is down may be rebuilt on the others.
+    let is_any_down = !nodes.is_empty();
+    let lags = |it: &ClusterMember| it.out_of_sync > if is_any_down { it.adding } else { 0 };
+    let members = metadata.members.iter();
+    let lagging = members.filter(|(_, it)| metadata.under_replicated > 0 && lags(it));
+    nodes.extend(lagging.map(|(id, _)| *id));
+    let id = nodes.pop_first().filter(|_| nodes.is_empty())?;
+    placed_pod(state, id).map(|_| id)
+}
+
+/// Kubernetes asks no budget about other pods.
+fn placed_pod(state: &ClusterState, id: i32) -> Option<&PodState> {
+    let pod = state.nodes.get(&id)?.pod.as_ref();
+    pod.filter(|pod| !pod.terminating && !pod.unschedulable)
 }
 
 /// Why the only node that lags has to stay.
@@ -60,12 +67,15 @@ fn obstacle(state: &ClusterState, metadata: &ClusterMetadata, id: i32) -> Option
     }
 }
 
-/// The pod that may be evicted although no other may.
+/// The pod that may be evicted although the budgets would keep it: that of the only node that lags, or else one
+/// that is not ready and holds nothing, for example because its node has never joined.
 pub fn evictable_pod(state: &ClusterState) -> Option<PodRef> {
-    let id = only_lagging_node(state)?;
-    let pod = state.nodes[&id].pod.as_ref()?;
-    let obstacle = obstacle(state, state.metadata.as_ref()?, id);
-    obstacle.is_none().then(|| PodRef::new(id, pod))
+    let metadata = state.metadata.as_ref()?;
+    let lagging = only_lagging_node(state).filter(|id| obstacle(state, metadata, *id).is_none());
+    let is_idle =
+        |id: &i32| state.is_released(*id) && placed_pod(state, *id).is_some_and(|pod| !pod.ready);
+    let id = lagging.or_else(|| state.nodes.keys().copied().find(is_idle))?;
+    Some(PodRef::new(id, placed_pod(state, id)?))
 }
 
 /// A sentence for people that says whether the only node that lags can be evicted.

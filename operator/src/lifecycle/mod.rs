@@ -137,7 +137,7 @@ pub fn decide(state: &ClusterState) -> Decision {
     decision.evictable = evictable_pod(state);
     decision.max_unavailable = max_unavailable(state);
     if decision.max_unavailable == 0 || is_pod_unavailable(state) {
-        delete_instead_of_evicting(state, &mut decision.step);
+        delete_instead_of_evicting(&mut decision.step);
     }
     decision
 }
@@ -156,16 +156,10 @@ fn is_pod_unavailable(state: &ClusterState) -> bool {
     })
 }
 
-/// While replicas are missing or another pod is not ready, the disruption budget refuses the eviction
-/// of every ready pod. That must not keep the operator from replacing a pod whose stop the cluster has
-/// granted: its own replicas may be the missing ones.
-fn delete_instead_of_evicting(state: &ClusterState, step: &mut Option<Step>) {
-    if let Some(Step::Evict(pod)) = step
-        && state.nodes[&pod.node]
-            .pod
-            .as_ref()
-            .is_some_and(|it| it.ready)
-    {
+/// While replicas are missing or a pod is not ready, the disruption budgets refuse evictions. That must not
+/// keep the operator from replacing a pod that may stop: its own replicas may be the missing ones.
+fn delete_instead_of_evicting(step: &mut Option<Step>) {
+    if let Some(Step::Evict(pod)) = step {
         *step = Some(Step::DeletePod(pod.clone()));
     }
 }

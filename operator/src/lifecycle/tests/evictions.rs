@@ -104,3 +104,23 @@ fn the_status_offers_to_delete_the_pod_only_if_it_would_come_back() {
     let note = eviction_note(&state).expect("only one node lags");
     assert!(note.ends_with("its pod might not come back."), "{note}");
 }
+
+#[test]
+fn a_pod_that_is_not_ready_is_let_go_only_if_the_others_have_its_data() {
+    let evictable = |state: &ClusterState| decide(state).evictable.map(|pod| pod.node);
+    let mut state = lagging(&safe());
+    state.pod_mut(2).ready = false;
+    assert_eq!(evictable(&state), Some(2));
+    let rebuilding = state.member_mut(1);
+    (rebuilding.out_of_sync, rebuilding.adding) = (2, 2);
+    assert_eq!(evictable(&state), Some(2));
+    state.metadata_mut().offline = 1;
+    assert_eq!(evictable(&state), None);
+
+    let mut never_joined = settled(4);
+    never_joined.metadata_mut().members.remove(&3);
+    never_joined.pod_mut(3).ready = false;
+    assert_eq!(evictable(&never_joined), Some(3));
+    never_joined.metadata = None;
+    assert_eq!(evictable(&never_joined), None);
+}

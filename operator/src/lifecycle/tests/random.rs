@@ -157,16 +157,16 @@ proptest! {
 
     /// The API server refuses such an eviction again and again.
     #[test]
-    fn no_ready_pod_is_evicted_against_the_operators_own_disruption_budget(state in any_situation()) {
+    fn no_pod_is_evicted_against_the_operators_own_disruption_budget(state in any_situation()) {
         let decision = decide(&state);
-        if let Some(Step::Evict(pod)) = &decision.step {
+        if let Some(Step::Evict(_)) = &decision.step {
             let is_ready = |id: i32| {
                 let pod = state.nodes.get(&id).and_then(|node| node.pod.as_ref());
                 pod.is_some_and(|pod| pod.ready && !pod.terminating)
             };
             let mut replicas = 0..state.pools[0].current_replicas.unwrap_or(0);
             let is_allowed = decision.max_unavailable > 0 && replicas.all(is_ready);
-            prop_assert!(!is_ready(pod.node) || is_allowed, "{:?}", decision);
+            prop_assert!(is_allowed, "{:?}", decision);
         }
     }
 

@@ -63,7 +63,7 @@ pub(crate) async fn execute(
         }
         Step::ReplaceDead(pods) => {
             for pod in pods {
-                if let StepOutcome::Retry(why) = evict(context, observed, pod).await? {
+                if let StepOutcome::Retry(why) = delete_pod(context, observed, pod).await? {
                     return Ok(StepOutcome::Retry(why));
                 }
             }

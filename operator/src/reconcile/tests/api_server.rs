@@ -468,6 +468,9 @@ async fn answer(
         },
         Method::DELETE => {
             let mut storage = server.storage.lock();
+            if storage.protected.contains(&path) {
+                return failure(StatusCode::FORBIDDEN, "a webhook denied the request");
+            }
             let found = storage.objects.get(&path);
             if found.is_none_or(|found| is_conflict(found, &body["preconditions"])) {
                 return failure(StatusCode::CONFLICT, "the object has been modified");

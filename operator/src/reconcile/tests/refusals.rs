@@ -29,22 +29,22 @@ async fn a_refused_object_is_reported_and_no_pod_stops() {
     let message = await_stalled(&server, "ObjectRefused").await;
     let why = format!("apply StatefulSet events-main: {DENIED}");
     assert!(message.contains(&why), "{message}");
-    let is_eviction = |write: &String| write.starts_with("POST pods/");
-    assert!(
-        !server.writes().iter().any(is_eviction),
+    assert_eq!(
+        server.list("pods").len(),
+        3,
         "the new pods would have the former template"
     );
 }
 
 #[tokio::test]
-async fn a_refused_eviction_is_reported() {
+async fn a_refused_deletion_of_a_pod_is_reported() {
     let (server, _operator) = start().await;
     server.protect("pods", "events-main-0");
     change_spec(&server, &json!({ "image": "chronik:2" }));
     let is_reported = |server: &ApiServer| {
         let cluster = server.get("chronikclusters", "events")?;
         let step = cluster["status"]["operation"]["step"].as_str()?;
-        step.ends_with(&format!("evict the pod events-main-0: {DENIED}"))
+        step.ends_with(&format!("delete the pod events-main-0: {DENIED}"))
             .then_some(())
     };
     server.wait("the status says why", is_reported).await;

@@ -23,16 +23,31 @@ fn selects(budget: &Value, pod: &Value) -> bool {
 }
 
 impl Fixture {
-    /// The nodes whose eviction Kubernetes would allow. All pods are ready.
+    /// The nodes whose eviction Kubernetes would allow.
     fn evictable(&self) -> Vec<usize> {
         let (pods, budgets) = (self.server.list("pods"), self.server.list(BUDGETS));
-        let is_open = |budget: &Value| {
-            let healthy = pods.iter().filter(|pod| selects(budget, pod)).count();
+        let is_ready = |pod: &Value| pod["status"]["conditions"][0]["status"] == "True";
+        let allows = |budget: &Value, pod: &Value| {
+            if !is_ready(pod) && budget["spec"]["unhealthyPodEvictionPolicy"] == "AlwaysAllow" {
+                return true;
+            }
+            let others = pods.iter().filter(|it| *it != pod && selects(budget, it));
+            let healthy = others.filter(|it| is_ready(it)).count();
             let needed = budget["spec"]["minAvailable"].as_u64();
-            needed.is_some_and(|needed| healthy as u64 > needed)
+            needed.is_some_and(|needed| healthy as u64 >= needed)
         };
-        let is_free = |pod| budgets.iter().all(|it| !selects(it, pod) || is_open(it));
+        let is_free = |pod| {
+            budgets
+                .iter()
+                .all(|it| !selects(it, pod) || allows(it, pod))
+        };
         (0..pods.len()).filter(|it| is_free(&pods[*it])).collect()
+    }
+
+    fn make_unready(&self, node: i32) {
+        change(&self.server, "pods", &format!("events-main-{node}"), |it| {
+            it["status"]["conditions"][0]["status"] = json!("False");
+        });
     }
 
     async fn let_lag(&self, nodes: &[i32]) {
@@ -95,4 +110,31 @@ async fn a_refused_write_does_not_keep_a_pod_evictable() {
         assert_eq!(fixture.evictable(), [0; 0], "{name} can't be changed");
         assert!(fixture.condition("Stalled").starts_with("True"));
     }
+}
+
+/// The last node that runs is cut off from the others, so its pod is not ready either.
+#[tokio::test]
+async fn the_last_surviving_pod_cannot_be_evicted_with_or_without_an_operator() {
+    let fixture = Fixture::start(json!({})).await;
+    for node in 0..3 {
+        fixture.make_unready(node);
+    }
+    assert_eq!(fixture.evictable(), [0; 0]);
+    change(&fixture.server, "pods", "events-main-0", |it| {
+        it["status"]["podIP"] = Value::Null;
+    });
+    fixture.operator.settle().await;
+    assert_eq!(fixture.condition("Ready"), "False NoLeader");
+    assert_eq!(fixture.evictable(), [0; 0]);
+}
+
+#[tokio::test]
+async fn the_only_pod_that_is_not_ready_keeps_no_machine_from_being_drained() {
+    let fixture = Fixture::start(json!({})).await;
+    fixture.make_unready(2);
+    fixture.let_lag(&[2]).await;
+    assert_eq!(fixture.evictable(), [2]);
+    fixture.make_unready(1);
+    fixture.let_lag(&[1, 2]).await;
+    assert_eq!(fixture.evictable(), [0; 0]);
 }

@@ -123,10 +123,8 @@ async fn change_volumes() -> ApiServer {
     server
 }
 
-/// The disruption budget is closed then, so the pod is deleted.
-async fn roll_with_an_offline_partition() -> ApiServer {
+async fn evict_a_pod() -> ApiServer {
     let fixture = Fixture::start(json!({})).await;
-    fixture.brokers().offline = vec![7];
     fixture.change(json!({ "image": "chronik:2" })).await;
     fixture.operator.reconcile().await;
     fixture.server
@@ -139,7 +137,7 @@ async fn the_operator_has_the_permissions_that_it_uses_and_no_others() {
         report_on_each_resource().await,
         create_and_delete_each_kind().await,
         change_volumes().await,
-        roll_with_an_offline_partition().await,
+        evict_a_pod().await,
         super::machines::with_deleted_machine(json!({}))
             .await
             .server,
