@@ -26,8 +26,13 @@ accessNamespaces: []
 # these permissions, too.
 allowRoutes: true
 
-# Whether the chart creates ClusterRoles. Without them watchNamespaces is needed, and four things are missing: brokers have no
+# Whether the operator may change persistent volumes, in all namespaces. It sets their reclaim policy, so that a cluster with
+# deletionPolicy: Retain keeps its data when its namespace is deleted.
+retainVolumes: true
+
+# Whether the chart creates ClusterRoles. Without them watchNamespaces is needed, and five things are missing: brokers have no
 # rack, because the operator can't read the zones of Kubernetes nodes; it can't tell whether the machine of a local volume is gone;
+# it retains no volumes;
 # it learns only by trying whether volumes can grow, because it can't read storage classes; and somebody else has to apply the
 # custom resource definitions, as with applyCrds: false.
 createGlobalResources: true

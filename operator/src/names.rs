@@ -11,6 +11,8 @@ pub const INSTANCE: &str = "app.kubernetes.io/instance";
 /// Label of a volume claim: the cluster that it belongs to. Claims need it in addition to [`INSTANCE`],
 /// because people may remove that label to keep Argo CD away from the claim.
 pub const CLUSTER: &str = "chronik.io/cluster";
+/// Label of a retained persistent volume, which also has [`CLUSTER`]: the namespace of that cluster.
+pub const CLUSTER_NAMESPACE: &str = "chronik.io/namespace";
 /// Label: the tool that manages an object.
 pub const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 /// Label: the pool that an object belongs to.
@@ -81,6 +83,14 @@ pub const HELD: &str = "chronik.io/held";
 /// Annotation of a volume claim: the cluster's version allows several data directories. A cluster that is
 /// restored from its claims has no status, and its nodes need all their directories when they start.
 pub const LOG_DIRS: &str = "chronik.io/log-dirs";
+/// Annotation of a persistent volume: the reclaim policy that it had before the operator set `Retain`.
+pub const FORMER_RECLAIM_POLICY: &str = "chronik.io/former-reclaim-policy";
+/// Annotation of a persistent volume: the manifest that creates its claim again.
+pub const CLAIM_MANIFEST: &str = "chronik.io/claim";
+/// Label of a persistent volume: the id of the cluster that has replaced it, and has yet to copy its replicas.
+pub const REPLACED_IN: &str = "chronik.io/replaced-in";
+/// Annotation of such a volume: the UID of the claim that the operator has deleted.
+pub const REPLACED_CLAIM: &str = "chronik.io/replaced-claim";
 /// Label of a Secret, set by a person: a `ChronikUser` or a `ChronikMirror` may take credentials from it.
 pub const PASSWORD_SOURCE: &str = "chronik.io/password-source";
 

@@ -48,7 +48,12 @@ rules:
     verbs: [get, list]
   - apiGroups: [""]
     resources: [persistentvolumes]
+    {{- if ne (toString .Values.retainVolumes) "false" }}
+    # The operator sets the reclaim policy of its clusters' volumes, so that their data outlasts a deleted namespace.
+    verbs: [get, list, patch]
+    {{- else }}
     verbs: [get]
+    {{- end }}
   - apiGroups: [storage.k8s.io]
     resources: [storageclasses]
     verbs: [get]

@@ -218,7 +218,8 @@ pub struct ChronikClusterSpec {
 
     /// What happens to the volumes when the cluster is deleted, or when nodes are removed from it.
     /// `Retain`, the default, keeps them: a cluster that is created again under the same name uses
-    /// their data. `Delete` deletes the volumes and their data.
+    /// their data. The persistent volumes then also outlast their claims and the namespace. `Delete`
+    /// deletes the volumes and their data.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
 

@@ -164,6 +164,12 @@ fn delete_instead_of_evicting(step: &mut Option<Step>) {
     }
 }
 
+/// Whether the cluster has no use for the data of a volume that it has replaced.
+pub fn has_all_copies(state: &ClusterState) -> bool {
+    let is_complete = |it: &ClusterMetadata| it.damaged == 0 && it.recovering == 0;
+    is_healthy(state) && state.metadata.as_ref().is_some_and(is_complete)
+}
+
 /// Whether every node serves and every partition has all its replicas in sync.
 fn is_healthy(state: &ClusterState) -> bool {
     let in_sync =

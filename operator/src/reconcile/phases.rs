@@ -11,7 +11,8 @@ use kube::runtime::controller::Action;
 
 use super::apply::objects::apply_all;
 use super::apply::{
-    advertised, claim_metadata, in_sync, orphans, rack_annotations, renewal, restart,
+    advertised, claim_metadata, in_sync, orphans, rack_annotations, reclaim_policy, renewal,
+    restart,
 };
 use super::common::context::Context;
 use super::common::error::ReconcileError;
@@ -185,6 +186,8 @@ async fn run_phases(
         write_objects(context, &observed, &desired, certificates, &addresses, now).await?;
     let address_problem =
         advertised::annotate(context, &observed, &desired, &addresses, now).await?;
+    // Before the cluster owns its claims, so that their volumes go with them.
+    reclaim_policy::update(context, &observed, &state, memory, now).await;
     let policy_problem =
         claim_metadata::apply_deletion_policy(context, &observed, &identity.cluster_id).await;
     gate::take_if_allowed(

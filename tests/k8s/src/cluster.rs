@@ -248,5 +248,20 @@ impl Drop for Cluster {
             self.namespace
                 .try_kubectl(&[&delete[..], &names].concat(), "");
         }
+        let retained = format!(
+            "chronik.io/namespace={},chronik.io/cluster={}",
+            self.namespace.name(),
+            self.name
+        );
+        for volume in self.namespace.list("persistentvolumes", &retained) {
+            let name = volume["metadata"]["name"].as_str().expect("a name");
+            // Without the labels, a later cluster of this name does not find it while it is being deleted.
+            let patch = json!({
+                "metadata": { "labels": { "chronik.io/cluster": null } },
+                "spec": { "persistentVolumeReclaimPolicy": "Delete" },
+            });
+            self.namespace
+                .kubectl(&["patch", "persistentvolume", name, "-p", &patch.to_string()]);
+        }
     }
 }

@@ -6,6 +6,7 @@
 //! - [`orphans`]: deletes those that it no longer needs
 //! - [`renewal`]: applies only renewed certificates
 //! - [`claim_metadata`]: the labels, annotations and owners of volume claims
+//! - [`reclaim_policy`]: which persistent volumes outlast their claims
 //! - [`rack_annotations`]: the racks of pods
 //! - [`rack_watch`]: the same, without waiting for a reconciliation
 //! - [`advertised`]: the addresses that pods advertise
@@ -20,5 +21,6 @@ pub(super) mod objects;
 pub(super) mod orphans;
 pub(super) mod rack_annotations;
 pub(super) mod rack_watch;
+pub(super) mod reclaim_policy;
 pub(super) mod renewal;
 pub(super) mod restart;

@@ -4,14 +4,14 @@
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use kube::ResourceExt;
 use kube::api::{Api, DeleteParams, PostParams, Preconditions};
-use kube::runtime::events::EventType;
-use kube::{Resource, ResourceExt};
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
 use super::balance::start_rebalance;
 use super::create_pod::create_pod;
+use super::delete_claim::delete_claim;
 use crate::admin::{proto, root_cause, write};
 use crate::crd::Balancing;
 use crate::lifecycle::{ClaimRef, PodRef, Problem, Step, volumes_cannot_grow};
@@ -23,8 +23,8 @@ use crate::reconcile::common::error::{
 use crate::reconcile::common::memory::ClusterMemory;
 use crate::reconcile::common::memory::balance_check::BalanceCheck;
 use crate::reconcile::common::memory::refused_steps::StepOutcome;
+use crate::reconcile::common::patch;
 use crate::reconcile::common::reasons::CONFIG_REFUSED;
-use crate::reconcile::common::{events, patch};
 use crate::reconcile::observe::dereference::ObservedObjects;
 
 type AdminClient = proto::admin_client::AdminClient<tonic::transport::Channel>;
@@ -77,13 +77,7 @@ pub(crate) async fn execute(
         Step::HoldClaim { claim, held } => {
             annotate_claim(context, observed, claim, names::HELD, *held).await
         }
-        Step::DeleteClaim(claim) => {
-            let outcome = delete_claim(context, observed, claim).await?;
-            if outcome == StepOutcome::Done {
-                report_lost_volume(context, observed, memory, claim).await;
-            }
-            Ok(outcome)
-        }
+        Step::DeleteClaim(claim) => delete_claim(context, observed, memory, claim).await,
         Step::Fill(nodes) => {
             let outcome = ask_cluster(context, memory, step).await;
             if outcome == StepOutcome::Done {
@@ -277,57 +271,6 @@ async fn annotate_claim(
             claim.name
         ))
     })
-}
-
-async fn delete_claim(
-    context: &Context,
-    observed: &ObservedObjects,
-    claim: &ClaimRef,
-) -> Result<StepOutcome, ReconcileError> {
-    let api: Api<PersistentVolumeClaim> =
-        Api::namespaced(context.client.clone(), &observed.namespace);
-    let preconditions = Preconditions {
-        uid: Some(claim.uid.clone()),
-        resource_version: claim.resource_version.clone(),
-    };
-    match api
-        .delete(
-            &claim.name,
-            &DeleteParams::default().preconditions(preconditions),
-        )
-        .await
-    {
-        Err(why) if is_conflict(&why) => Ok(StepOutcome::Retry(why.to_string())),
-        outcome => outcome
-            .attempt(|| format!("delete the claim {}", claim.name))
-            .map(|_| StepOutcome::Done),
-    }
-}
-
-/// Publishes an event about a deleted claim, if the machine of its local volume is gone.
-async fn report_lost_volume(
-    context: &Context,
-    observed: &ObservedObjects,
-    memory: &ClusterMemory,
-    claim: &ClaimRef,
-) {
-    let machine = memory.machines.of_claims.get(&claim.uid);
-    let Some(machine) = machine.filter(|it| it.is_missing()) else {
-        return;
-    };
-    let note = format!(
-        "Deleted the volume claim {}, because machine {} with its local volume is gone.",
-        claim.name, machine.name
-    );
-    let regarding = observed.cluster.object_ref(&());
-    events::publish(
-        context,
-        &regarding,
-        EventType::Warning,
-        "LostVolumeDeleted",
-        &note,
-    )
-    .await;
 }
 
 /// Sends a request that may change the cluster, with the epoch of the operator's lease.

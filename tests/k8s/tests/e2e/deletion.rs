@@ -1,12 +1,14 @@
 //! Deleting a cluster keeps all of its data or none, as its deletion policy says. Deleting its
-//! namespace does not take long.
+//! namespace does not take long, and keeps the data too.
 
 use std::time::Duration;
 
 use chronik_k8s_tests::cluster::cluster_spec;
+use chronik_k8s_tests::tool::run;
 use chronik_k8s_tests::{Cluster, Operator, wait_until};
 use serde_json::Value;
 
+const MANUAL: &str = include_str!("../../../../docs/kubernetes/volumes.md");
 /// How long Kubernetes may take to delete the objects of a cluster.
 const DELETION_TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -87,13 +89,34 @@ fn with_the_policy_delete_no_object_is_left() {
 
 #[test]
 #[ignore = "needs Kubernetes: make e2e"]
-fn a_namespace_with_a_cluster_is_deleted_within_half_a_minute() {
+fn a_namespace_is_deleted_within_half_a_minute_and_the_manual_brings_its_data_back() {
     let operator = Operator::install();
     let namespace = operator.deletable_namespace();
-    let cluster = Cluster::start(&namespace, "doomed", &cluster_spec(3));
+    let mut spec = cluster_spec(3);
+    spec["deletionPolicy"] = "Retain".into();
+    let cluster = Cluster::start(&namespace, "doomed", &spec);
+    cluster.chronik(&["topic", "create", "kept"]);
+    cluster.chronik(&["bench", "produce", "kept", "--records", "100"]);
     let time = namespace.delete();
     println!("deleting the namespace took {time:?}");
     // The cluster is deleted already. Dropping it would try to delete it again.
     std::mem::forget(cluster);
     assert!(time < Duration::from_secs(30), "it took {time:?}");
+
+    let namespace = operator.deletable_namespace();
+    let (_, section) = MANUAL
+        .split_once("### After the deletion of a namespace")
+        .expect("the section");
+    let script = section
+        .split("```")
+        .nth(1)
+        .and_then(|it| it.strip_prefix("sh\n"));
+    let script = script.expect("the section has a script");
+    let script = script
+        .replace("NAMESPACE", namespace.name())
+        .replace("NAME", "doomed");
+    run("sh", &["-ec", &script], "").expect("the manual's script");
+    let cluster = Cluster::start(&namespace, "doomed", &spec);
+    let topic = cluster.chronik_json(&["topic", "describe", "kept"]);
+    assert_eq!(topic["partitions"][0]["end_offset"], 100, "{topic}");
 }

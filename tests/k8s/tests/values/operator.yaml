@@ -4,6 +4,7 @@ imagePullSecrets: [{name: registry}]
 watchNamespaces: [orders]
 accessNamespaces: [orders, shop]
 allowRoutes: false
+retainVolumes: false
 replicas: 3
 log: debug
 applyCrds: false

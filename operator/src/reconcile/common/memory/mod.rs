@@ -67,10 +67,22 @@ pub(crate) struct ClusterMemory {
     /// The kinds of routes that the cluster neither needs nor has.
     pub(crate) unused_routes: BTreeSet<Kind>,
     pub(crate) machines: Machines,
+    pub(crate) volumes: CheckedVolumes,
     /// Whether the volumes of a storage class can grow, and when that was read.
     pub(crate) expandable: HashMap<String, (Timestamp, bool)>,
     /// Why the API server refused larger volumes, and when, by pool and volume.
     pub(crate) refused_growth: HashMap<(String, String), (Timestamp, String)>,
+}
+
+/// What is known of the reclaim policies of a cluster's persistent volumes.
+#[derive(Default)]
+pub(crate) struct CheckedVolumes {
+    /// When a volume was checked, and for which labels and annotations, by the UID of its claim.
+    pub(crate) checked: HashMap<String, (Timestamp, serde_json::Value)>,
+    /// Whether no replaced volume waits for its replicas to be copied.
+    pub(crate) are_replaced_released: bool,
+    /// Whether an event has said that the operator may not change volumes.
+    pub(crate) is_refusal_reported: bool,
 }
 
 /// A node's last pod whose broker has exited without the variables of its cloud identity.

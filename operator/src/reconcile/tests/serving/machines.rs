@@ -4,6 +4,7 @@ use jiff::SignedDuration;
 use serde_json::{Value, json};
 
 use super::Fixture;
+use super::reclaim_policy::{VOLUMES, bind};
 use crate::names;
 use crate::reconcile::tests::listeners::change;
 use crate::reconcile::tests::reconciler::condition;
@@ -33,12 +34,13 @@ async fn start(spec: Value, label: &str, value: &str) -> Fixture {
     let term =
         json!({ "matchExpressions": [{ "key": label, "operator": "In", "values": [value] }] });
     let affinity = json!({ "required": { "nodeSelectorTerms": [term] } });
-    let metadata = json!({ "name": "pv-2", "creationTimestamp": "2026-02-01T00:00:00Z" });
-    let volume = json!({ "metadata": metadata, "spec": { "nodeAffinity": affinity } });
-    server.put("persistentvolumes", volume);
+    bind(server, 2, "Delete");
+    change(server, VOLUMES, "pv-2", |it| {
+        it["spec"]["nodeAffinity"] = affinity.clone();
+        it["metadata"]["creationTimestamp"] = json!("2026-02-01T00:00:00Z");
+    });
     server.put("nodes", machine("True"));
     change(server, CLAIMS, CLAIM, |it| {
-        it["spec"]["volumeName"] = json!("pv-2");
         it["metadata"]["creationTimestamp"] = json!("2026-02-01T00:00:00Z");
     });
     change(server, "pods", POD, |it| {
@@ -327,4 +329,30 @@ async fn a_drained_volume_with_copies_elsewhere_or_a_broken_one_needs_no_second_
     });
     broken.annotate_pending_pod(names::REPLACE_VOLUME).await;
     assert!(!broken.has_volume());
+}
+
+#[tokio::test]
+async fn a_replaced_volume_is_kept_until_its_replicas_are_copied() {
+    for (policy, is_taken_over) in [("Retain", false), ("Delete", false), ("Delete", true)] {
+        let spec = json!({ "replaceLostVolumes": true, "deletionPolicy": policy });
+        let mut fixture = with_deleted_machine(spec).await;
+        fixture.await_machine().await;
+        assert!(!fixture.has_volume());
+        fixture.start_pods(&[2]);
+        fixture.brokers().nodes[2].fenced = false;
+        fixture.brokers().nodes[2].out_of_sync = 1;
+        fixture.restart_operator();
+        fixture.operator.settle().await;
+        assert_eq!(fixture.reclaim_policies(), ["Retain"]);
+
+        if is_taken_over {
+            change(&fixture.server, VOLUMES, "pv-2", |it| {
+                it["spec"]["claimRef"]["uid"] = json!("rescue")
+            });
+        }
+        fixture.brokers().nodes[2].out_of_sync = 0;
+        fixture.operator.settle().await;
+        let expected = if is_taken_over { "Retain" } else { "Delete" };
+        assert_eq!(fixture.reclaim_policies(), [expected]);
+    }
 }

@@ -10,6 +10,7 @@ mod machines;
 mod object_storage;
 mod on_call;
 mod permissions;
+mod reclaim_policy;
 mod settings;
 mod zones;
 
