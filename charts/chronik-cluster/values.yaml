@@ -74,6 +74,9 @@ deletionPolicy: Retain
 # the last copy of a partition. docs/kubernetes/machines.md explains it.
 replaceLostVolumes: false
 
+# How long the machine may be gone before that, such as 1h. Defaults to 15m.
+replaceLostVolumesAfter: ""
+
 # When existing partitions move to other nodes: Manual (only on request), OnScale (after each scale-up), or Continuous (also
 # whenever the load is uneven).
 rebalance: Manual

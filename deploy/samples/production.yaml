@@ -75,8 +75,8 @@ spec:
   # OnScale gives new nodes their share, and spreads replicas over the zones. Continuous also keeps disk use, traffic and
   # leaders of all nodes even.
   rebalance: OnScale
-  # When the Node of a machine is deleted, its broker gets an empty volume in place of a local one, and copies its replicas from
-  # the others. A volume that may have the last copy of a partition is kept. Zonal volumes move with their pods anyway.
+  # 15 minutes after the Node of a machine is deleted, its broker gets an empty volume in place of a local one, and copies its
+  # replicas from the others. A volume that may have the last copy of a partition is kept. Zonal volumes move with their pods anyway.
   replaceLostVolumes: true
   deletionPolicy: Retain
 ---

@@ -86,6 +86,9 @@ spec:
   {{- if .Values.replaceLostVolumes }}
   replaceLostVolumes: true
   {{- end }}
+  {{- with .Values.replaceLostVolumesAfter }}
+  replaceLostVolumesAfter: {{ . | quote }}
+  {{- end }}
   {{- with .Values.rebalance }}
   rebalance: {{ . }}
   {{- end }}

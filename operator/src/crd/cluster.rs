@@ -12,7 +12,7 @@ use super::balancing::{Balancing, Rebalance};
 use super::console::Console;
 use super::listener::{Authorization, Listener, SecretRef};
 use super::metadata::InheritedMetadata;
-use super::object_storage::{Backup, ObjectStorage, Restore};
+use super::object_storage::{Backup, ObjectStorage, Restore, duration_rule};
 use super::pool::Pool;
 use super::schema_registry::SchemaRegistry;
 use super::status::ChronikClusterStatus;
@@ -224,11 +224,19 @@ pub struct ChronikClusterSpec {
     pub deletion_policy: DeletionPolicy,
 
     /// Whether the operator gives a node empty volumes when the machine with its local volume is gone,
-    /// which means that the Kubernetes Node has been deleted for a minute. It replaces the volumes of one
+    /// which means that the Kubernetes Node has been deleted for `replaceLostVolumesAfter`.
+    /// It replaces the volumes of one
     /// node at a time, none while a third of the nodes are away or there is no Raft leader, and none that
     /// may have the last copy of a partition. Off by default. A change restarts no node.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub replace_lost_volumes: bool,
+
+    /// How long a machine may be gone before `replaceLostVolumes` gives up its volumes. Defaults to `15m`.
+    /// The time begins again after an outage of the cluster. A change restarts no node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 32))]
+    #[x_kube(validation = duration_rule())]
+    pub replace_lost_volumes_after: Option<String>,
 
     /// When existing partitions move to other nodes. `Manual`, the default, moves them only on
     /// request. `OnScale` moves a fair share of the partitions to added nodes, once for each

@@ -146,7 +146,7 @@ fn url_rule() -> Rule {
         .message("url must be s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///PATH. A prefix has letters, digits and - . _ = /. The server's address belongs in endpoint.")
 }
 
-fn duration_rule() -> Rule {
+pub(super) fn duration_rule() -> Rule {
     Rule::new(
         "self.matches('^([0-9]{1,4}d)?([0-9]{1,5}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$') && self.matches('[1-9]')",
     )

@@ -7,9 +7,11 @@ use super::causes;
 use super::decision::{PodRef, Step};
 use super::kinds::VOLUME_REPLACEMENT;
 use super::lost_volumes::{NO_RAFT_LEADER, VOLUME_NEEDED, describe_only_copies};
-use super::machines::{Machine, MachineState, lost_machine, needs_volume};
+use super::machines::{Machine, MachineState, how_to_return, lost_machine, needs_volume};
 use super::recommendation::Recommendation;
-use super::state::{ClaimPhase, ClaimState, ClusterState, NodeState, OnlyCopies, PodState};
+use super::state::{
+    ClaimPhase, ClaimState, ClusterMetadata, ClusterState, NodeState, OnlyCopies, PodState,
+};
 use crate::names;
 use crate::text::nodes;
 
@@ -44,14 +46,15 @@ fn recommend(state: &ClusterState, id: i32) -> Option<Recommendation> {
             Step::DeleteClaim(claim.into()),
         ),
         Some(Guard::Until(event)) => {
-            Recommendation::in_progress(VOLUME_REPLACEMENT, waiting(&loss, &event))
+            Recommendation::in_progress(VOLUME_REPLACEMENT, waiting(state, id, &loss, &event))
         }
         Some(Guard::Node(other)) => {
-            Recommendation::in_progress(VOLUME_REPLACEMENT, waiting_for(state, &loss, other))
+            Recommendation::in_progress(VOLUME_REPLACEMENT, waiting_for(state, id, &loss, other))
         }
         Some(Guard::Because(why)) => {
             let message = format!(
-                "The operator does not replace a volume, because {why}: {loss}. Bring the machine back if you can. {}",
+                "The operator does not replace a volume, because {why}: {loss}{}. Bring the machine back if you can. {}",
+                how_to_return(state, id),
                 how_to_give_up(state, id, pod)
             );
             Recommendation::problem(VOLUME_REPLACEMENT, VOLUME_NEEDED, message)
@@ -81,12 +84,13 @@ fn how_to_give_up(state: &ClusterState, id: i32, pod: &PodState) -> String {
     )
 }
 
-fn waiting(loss: &str, event: &str) -> String {
-    format!("Waiting to replace a volume until {event}: {loss}")
+fn waiting(state: &ClusterState, id: i32, loss: &str, event: &str) -> String {
+    let advice = how_to_return(state, id);
+    format!("Waiting to replace a volume until {event}: {loss}{advice}")
 }
 
-fn waiting_for(state: &ClusterState, loss: &str, other: i32) -> String {
-    let message = waiting(loss, &format!("node {other} is back"));
+fn waiting_for(state: &ClusterState, id: i32, loss: &str, other: i32) -> String {
+    let message = waiting(state, id, loss, &format!("node {other} is back"));
     format!("{message}. {}", causes::of_other_node(state, other))
 }
 
@@ -94,8 +98,8 @@ fn waiting_for(state: &ClusterState, loss: &str, other: i32) -> String {
 pub(super) fn wait_message(state: &ClusterState, id: i32) -> Option<String> {
     next_claim(state, id)?;
     match guard(state, id, state.nodes[&id].pod.as_ref()?)? {
-        Guard::Until(event) => Some(waiting(&lost_machine(state, id)?, &event)),
-        Guard::Node(other) => Some(waiting_for(state, &lost_machine(state, id)?, other)),
+        Guard::Until(event) => Some(waiting(state, id, &lost_machine(state, id)?, &event)),
+        Guard::Node(other) => Some(waiting_for(state, id, &lost_machine(state, id)?, other)),
         Guard::Because(_) => None,
     }
 }
@@ -131,14 +135,18 @@ fn release_claims(id: i32, node: &NodeState, pod: &PodState) -> Option<Recommend
     })
 }
 
+/// Whether there is no Raft leader, or too many nodes are down for their volumes to be replaced.
+pub fn is_outage(state: &ClusterState) -> bool {
+    let metadata = state.metadata.as_ref();
+    metadata.is_none_or(|it| are_many(state.down().len(), it))
+}
+
+/// So many machines rarely fail at once. More likely a zone is cut off, or the Nodes were deleted by mistake.
+fn are_many(away: usize, metadata: &ClusterMetadata) -> bool {
+    away > 1 && away * 3 >= metadata.members.len()
+}
+
 fn guard(state: &ClusterState, id: i32, pod: &PodState) -> Option<Guard> {
-    let mut machines = state.nodes[&id]
-        .claims()
-        .filter_map(|(_, claim)| claim.machine.as_ref());
-    if machines.any(|it| it.state == MachineState::Missing) {
-        let event = "its machine has had a minute to return";
-        return Some(Guard::Until(event.to_owned()));
-    }
     if pod.running || pod.terminating {
         let event = format!("Kubernetes has removed pod {}", pod.name);
         return Some(Guard::Until(event));
@@ -162,11 +170,16 @@ fn guard(state: &ClusterState, id: i32, pod: &PodState) -> Option<Guard> {
     if let Some(other) = away.iter().find(|it| !is_beyond_return(it)) {
         return Some(Guard::Node(*other));
     }
-    // So many machines rarely fail at once. More likely a zone is cut off, or the Nodes were deleted by mistake.
-    if away.len() > 1 && away.len() * 3 >= metadata.members.len() {
+    if are_many(away.len(), metadata) {
         let away = nodes(&Vec::from_iter(away));
         let why = format!("a third of the nodes or more are away ({away})");
         return Some(Guard::Because(why));
+    }
+    let claims = state.nodes[&id].claims();
+    let mut machines = claims.filter_map(|(_, claim)| claim.machine.as_ref());
+    if machines.any(|it| it.state == MachineState::Missing) {
+        let event = "its machine has had time to return (spec.replaceLostVolumesAfter)";
+        return Some(Guard::Until(event.to_owned()));
     }
     let mut serving = metadata.members.iter().filter(|(_, it)| it.is_active());
     let (other, _) = serving.find(|(_, it)| it.out_of_sync > it.adding)?;

@@ -11,7 +11,7 @@ use crate::text::first_names;
 pub const MACHINE_DOWN: &str = "MachineDown";
 /// The reason of the problem that a pod can't return to its local volume, because the machine is cordoned.
 pub const MACHINE_CORDONED: &str = "MachineCordoned";
-/// The reason of the problem that the machine of a local volume is gone.
+/// The reason of the problem that a local volume is gone, with its machine or from it.
 pub const VOLUME_LOST: &str = "VolumeLost";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,6 +25,8 @@ pub enum MachineState {
     Ready,
     /// It is ready, and takes no new pods.
     Cordoned,
+    /// It is ready, and reports that the volume does not exist. Its disk may just not be mounted.
+    LacksVolume,
     /// Its kubelet says that it is not ready.
     NotReady {
         since: String,
@@ -38,13 +40,16 @@ pub enum MachineState {
     /// Its Node is deleted, or a new Node of its name can't mount the volume. A kubelet may still register
     /// again.
     Missing,
-    /// It has been missing for a minute.
+    /// It has been missing for as long as the spec allows.
     Gone,
 }
 
 impl Machine {
     pub fn is_ready(&self) -> bool {
-        matches!(self.state, MachineState::Ready | MachineState::Cordoned)
+        matches!(
+            self.state,
+            MachineState::Ready | MachineState::Cordoned | MachineState::LacksVolume
+        )
     }
 
     pub fn is_missing(&self) -> bool {
@@ -65,6 +70,7 @@ impl Machine {
         match &self.state {
             MachineState::Ready => "is ready".to_owned(),
             MachineState::Cordoned => "is cordoned".to_owned(),
+            MachineState::LacksVolume => "does not find its local volume".to_owned(),
             MachineState::NotReady { since } => format!("has not been ready since {since}"),
             MachineState::Unreachable { since } => format!("has been unreachable since {since}"),
             MachineState::OutOfService => "is out of service".to_owned(),
@@ -78,7 +84,7 @@ impl NodeState {
     pub fn volume_machine(&self) -> Option<&Machine> {
         let claims = self.claims().filter(|(_, claim)| !claim.terminating);
         let machines = claims.filter_map(|(_, claim)| claim.machine.as_ref());
-        machines.max_by_key(|machine| machine.is_missing())
+        machines.max_by_key(|it| (it.is_missing(), it.state == MachineState::LacksVolume))
     }
 
     /// The machine that is ready and has its local volumes, while its pod is on none. That is so after a
@@ -119,6 +125,18 @@ pub fn lost_machine(state: &ClusterState, id: i32) -> Option<String> {
     } else {
         format!("machine {name} is gone, and with it the local volume of node {id}")
     })
+}
+
+/// What follows [`lost_machine`] in a message, unless a new machine has the name.
+pub(super) fn how_to_return(state: &ClusterState, id: i32) -> &'static str {
+    let pod = state.nodes[&id].pod.as_ref();
+    if pod
+        .and_then(|it| it.machine.as_ref())
+        .is_some_and(Machine::is_ready)
+    {
+        return "";
+    }
+    ". If the machine still runs, restart its kubelet, which registers the Node again"
 }
 
 /// Adds the problems with machines. They come first, because they are often the cause of the others. Only a
@@ -211,10 +229,18 @@ fn stranded_volume(state: &ClusterState, id: i32) -> Option<Problem> {
     );
     let (reason, advice) = if machine.is_missing() && !state.replaces_lost_volumes {
         let advice = format!(
-            "Pod {} can't start: {}. To give the node an empty volume, {annotate}. With spec.replaceLostVolumes the \
+            "Pod {} can't start: {}{}. To give the node an empty volume, {annotate}. With spec.replaceLostVolumes the \
              operator does that by itself.",
             pod.name,
-            lost_machine(state, id)?
+            lost_machine(state, id)?,
+            how_to_return(state, id)
+        );
+        (VOLUME_LOST, advice)
+    } else if machine.state == MachineState::LacksVolume {
+        let advice = format!(
+            "Pod {} can't start: machine {} reports that the local volume of node {id} does not exist. Check that its \
+             disk is mounted. If the disk was erased, {annotate} to give the node an empty volume.",
+            pod.name, machine.name
         );
         (VOLUME_LOST, advice)
     } else if machine.state == MachineState::Cordoned && pod.machine.is_none() {

@@ -38,6 +38,7 @@ pub use balancing::{BalancingState, RunningRebalance};
 pub use decision::{ClaimRef, Decision, Operation, PodRef, Problem, Step};
 pub use evictions::{StopCheck, evictable_pod, eviction_note, max_unavailable, only_lagging_node};
 pub use leaders::MAX_ELECTIONS;
+pub use lost_machines::is_outage;
 pub use machines::{
     MACHINE_CORDONED, MACHINE_DOWN, Machine, MachineState, VOLUME_LOST, lost_machine,
 };

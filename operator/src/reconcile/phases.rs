@@ -162,6 +162,7 @@ async fn run_phases(
     state
         .config_changes
         .take_if(|_| verdict == Verdict::Postponed);
+    machines::restart_grace_during_outage(&state, memory);
     cluster_state::add_only_copies(&mut state, &responses, memory).await;
     cluster_state::add_stop_check(&mut state, memory).await;
     let restart_problem = restart::accept_rollouts(context, &observed, now).await;
@@ -292,6 +293,7 @@ async fn report_problems(
         &growth_obstacles,
         memory,
     );
+    machines::restart_grace_during_outage(&state, memory);
     // Machines are drained whatever is wrong with the spec.
     cluster_state::add_stop_check(&mut state, memory).await;
     desired.max_unavailable = lifecycle::max_unavailable(&state);

@@ -114,7 +114,7 @@ fn each_guard_keeps_the_volume_and_is_named() {
         assert_has(&shown(&state), &[cause, "m2", "replace-volume=true"]);
     }
     let passing: [(&str, Change); 6] = [
-        ("a minute to return", |it| {
+        ("time to return", |it| {
             strand(it, 2, MachineState::Missing);
         }),
         ("removed pod c-main-2", |it| it.pod_mut(2).running = true),

@@ -2,9 +2,10 @@
 //! all ready causes no request.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use futures::future::try_join_all;
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{
     Node, NodeSelectorRequirement, PersistentVolume, PersistentVolumeClaim, Pod, PodCondition,
 };
@@ -16,16 +17,17 @@ use kube::{Client, ResourceExt};
 use super::claims::pod_of_claim;
 use super::dereference::ObservedObjects;
 use super::pods::{is_newer, pod_volumes};
-use crate::lifecycle::{Machine, MachineState};
+use crate::crd::duration_ms;
+use crate::lifecycle::{self, ClusterState, Machine, MachineState};
 use crate::names;
 use crate::reconcile::common::context::Context;
 use crate::reconcile::common::error::{ErrorContext, ReconcileError, explanation, is_refusal};
 use crate::reconcile::common::memory::ClusterMemory;
 use crate::reconcile::common::memory::machines::Machines;
 
-/// A machine is gone once it has been missing for this long. A kubelet whose Node was deleted registers again
-/// when it restarts.
-const GRACE: SignedDuration = SignedDuration::from_mins(1);
+/// A machine is gone once it has been missing for this long, unless the spec says otherwise. A kubelet whose Node
+/// was deleted registers again only when it restarts, which takes a person.
+const DEFAULT_GRACE: Duration = Duration::from_mins(15);
 /// How many pods are looked into at once.
 const CONCURRENCY: usize = 16;
 /// How the kubelet and the drivers say that a volume is not on a machine, in lower case. Other failures say nothing
@@ -59,15 +61,27 @@ pub(crate) async fn observe(
         }
     }
     found.missing_since = missing_since(observed, &found, &memory.machines, now);
+    let grace = observed.cluster.spec.replace_lost_volumes_after.as_deref();
+    let grace = grace
+        .and_then(duration_ms)
+        .map_or(DEFAULT_GRACE, Duration::from_millis);
     for (uid, since) in &found.missing_since {
         if let Some(machine) = found.of_claims.get_mut(uid)
-            && now.duration_since(*since) >= GRACE
+            && Duration::try_from(now.duration_since(*since)).is_ok_and(|it| it >= grace)
         {
             machine.state = MachineState::Gone;
         }
     }
     memory.machines = found;
     Ok(())
+}
+
+/// The time that a machine has to return begins when an outage ends. Machines that vanish together were probably
+/// deleted by mistake, and whoever has brought back the first is about to bring back the others.
+pub(crate) fn restart_grace_during_outage(state: &ClusterState, memory: &mut ClusterMemory) {
+    if lifecycle::is_outage(state) {
+        memory.machines.missing_since.clear();
+    }
 }
 
 /// When the machine of each claim was first found missing. Recreating the claim's pod does not reset it.
@@ -129,7 +143,7 @@ async fn read_machines(
         let Some(claim) = observed.all_claims.get(&claim) else {
             continue;
         };
-        if is_placed && !may_lack_volume(pod, host.as_ref(), claim.as_ref()) {
+        if is_placed && !may_lack_volume(pod) {
             continue;
         }
         let Some(volume) = read_volume(client, claim).await? else {
@@ -143,11 +157,15 @@ async fn read_machines(
             None => pin.find(client).await?,
         };
         let mut machine = machine(&pin.value, node.as_ref());
-        if is_placed
-            && may_lack_volume(pod, host.as_ref(), &volume)
-            && is_reported_absent(client, pod, &volume).await?
-        {
-            machine.state = MachineState::Missing;
+        if is_placed && is_reported_absent(client, pod, &volume).await? {
+            // Clouds give the name of a deleted machine to a new one, which Kubernetes takes for the machine of
+            // the volume.
+            let is_new = |host| is_newer(host, &volume) && is_newer(host, claim.as_ref());
+            machine.state = if host.as_ref().is_some_and(is_new) {
+                MachineState::Missing
+            } else {
+                MachineState::LacksVolume
+            };
         }
         let uid = claim.uid().unwrap_or_default();
         found.of_claims.insert(uid, machine);
@@ -165,13 +183,10 @@ async fn read_volume(
     }
 }
 
-/// Whether a pod has not got past mounting its volumes, on a machine that is newer than `volume`. Clouds give
-/// the name of a deleted machine to a new one, which Kubernetes takes for the machine of the volume.
-fn may_lack_volume(pod: &Pod, host: Option<&Node>, volume: &impl ResourceExt) -> bool {
+/// Whether a pod has not got past mounting its volumes.
+fn may_lack_volume(pod: &Pod) -> bool {
     let phase = pod.status.as_ref().and_then(|it| it.phase.as_deref());
-    phase == Some("Pending")
-        && !has(pod, "PodReadyToStartContainers", "True")
-        && host.is_some_and(|host| is_newer(host, volume))
+    phase == Some("Pending") && !has(pod, "PodReadyToStartContainers", "True")
 }
 
 /// Only the kubelet's events say which volume keeps a pod from starting, and why.

@@ -28,6 +28,7 @@ fn start_sample(namespace: &Namespace, name: &str, storage_class: &str) -> Clust
     spec["pools"][0]["storage"] = json!({ "size": "1Gi", "storageClassName": storage_class });
     spec["pools"][0]["resources"] = json!({ "limits": { "memory": "512Mi" } });
     spec["deletionPolicy"] = json!("Delete");
+    spec["replaceLostVolumesAfter"] = json!("1m");
     spec["config"]["offsets.topic.num.partitions"] = json!("4");
     spec["authorization"]["superUsers"] = json!(["User:ANONYMOUS"]);
     let listeners = spec["listeners"].as_array_mut().expect("listeners");

@@ -65,6 +65,7 @@ restore: {backup: latest, readOnly: true}
 image: registry.example/chronik:1.2.3
 deletionPolicy: Delete
 replaceLostVolumes: true
+replaceLostVolumesAfter: 1h
 rebalance: Continuous
 balancing: {tolerancePercent: 20, throttleBytesPerSecond: 104857600, maxMoves: 4}
 inheritedMetadata: {labels: {team: platform}, annotations: {example.org/owner: platform}}

@@ -100,12 +100,16 @@ impl Fixture {
         self.operator.settle().await;
     }
 
-    /// Reconciles, and again a minute later.
+    /// Reconciles, and again when a machine has had its default time to return.
     async fn await_machine(&self) {
+        self.await_minutes(15).await;
+    }
+
+    async fn await_minutes(&self, minutes: i64) {
         self.operator.settle().await;
         let memory = self.operator.context().memory("default", "events");
         for since in memory.lock().await.machines.missing_since.values_mut() {
-            *since -= SignedDuration::from_mins(1);
+            *since -= SignedDuration::from_mins(minutes);
         }
         self.operator.settle().await;
     }
@@ -166,9 +170,12 @@ async fn the_advice_for_a_local_volume_names_the_annotation_and_not_more_machine
 }
 
 #[tokio::test]
-async fn the_volume_of_a_deleted_machine_is_replaced_after_a_minute_by_any_operator() {
+async fn the_volume_of_a_deleted_machine_is_replaced_after_a_while_by_any_operator() {
     let mut fixture = with_deleted_machine(healing()).await;
-    fixture.assert_says("Reconciling", &["a minute to return", "host-2 is gone"]);
+    fixture.assert_says(
+        "Reconciling",
+        &["time to return", "host-2 is gone", "restart its kubelet"],
+    );
     fixture.restart_operator();
     fixture.operator.settle().await;
     assert!(fixture.has_volume());
@@ -199,7 +206,7 @@ async fn a_machine_that_exists_or_registers_again_keeps_its_volume() {
     }
     fixture.server.delete("nodes", "m2");
     fixture.operator.settle().await;
-    assert!(fixture.has_volume(), "the minute begins again");
+    assert!(fixture.has_volume(), "the time begins again");
     fixture.await_machine().await;
     assert!(!fixture.has_volume());
 }
@@ -241,6 +248,8 @@ async fn a_new_machine_of_the_same_name_counts_only_if_it_cannot_mount_the_volum
     set_sandbox("False");
     fail_to_mount("pv-2");
     assert!(is_kept().await, "it is the same machine");
+    let absence = "machine m2 reports that the local volume of node 2 does not exist";
+    fixture.assert_says("Reconciling", &[absence, "mounted", names::REPLACE_VOLUME]);
     change(server, "nodes", "m2", |it| {
         it["metadata"]["creationTimestamp"] = json!(DIED);
     });
@@ -354,5 +363,42 @@ async fn a_replaced_volume_is_kept_until_its_replicas_are_copied() {
         fixture.operator.settle().await;
         let expected = if is_taken_over { "Retain" } else { "Delete" };
         assert_eq!(fixture.reclaim_policies(), [expected]);
+    }
+}
+
+#[tokio::test]
+async fn a_machine_has_a_quarter_of_an_hour_to_return_or_what_the_spec_says() {
+    for (after, minutes) in [(json!(null), 15), (json!("1m"), 1), (json!("2h"), 120)] {
+        let mut spec = healing();
+        if !after.is_null() {
+            spec["replaceLostVolumesAfter"] = after;
+        }
+        let fixture = with_deleted_machine(spec).await;
+        fixture.await_minutes(minutes - 1).await;
+        assert!(fixture.has_volume(), "{minutes}");
+        fixture.await_minutes(1).await;
+        assert!(!fixture.has_volume(), "{minutes}");
+    }
+}
+
+/// Two Nodes were deleted by mistake, and their kubelets are restarted one after the other.
+#[tokio::test]
+async fn the_time_to_return_begins_when_an_outage_ends() {
+    type Outage = fn(&Fixture, bool);
+    let another_node: Outage = |it, is_down| it.brokers().nodes[1].fenced = is_down;
+    let no_leader: Outage = |it, is_down| {
+        change(&it.server, "pods", "events-main-0", |pod| {
+            pod["status"]["podIP"] = json!((!is_down).then_some("127.0.0.1"));
+        });
+    };
+    for outage in [another_node, no_leader] {
+        let fixture = with_deleted_machine(healing()).await;
+        outage(&fixture, true);
+        fixture.await_machine().await;
+        outage(&fixture, false);
+        fixture.operator.settle().await;
+        assert!(fixture.has_volume());
+        fixture.await_machine().await;
+        assert!(!fixture.has_volume());
     }
 }
