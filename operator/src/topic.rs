@@ -6,7 +6,9 @@ use kube::ResourceExt;
 use serde::{Deserialize, Serialize};
 
 use crate::admin::proto::{ApplyTopicRequest, DeleteTopicRequest};
-use crate::crd::{ChronikTopic, ChronikTopicSpec, TopicDeletionPolicy, setting_text};
+use crate::crd::{
+    ChronikTopic, ChronikTopicSpec, MIN_RETENTION_MS, TopicDeletionPolicy, setting_text,
+};
 
 /// Settings for old record formats. Kafka 4 has removed them, but many manifests still have them.
 pub const OBSOLETE_SETTINGS: [&str; 2] =
@@ -88,6 +90,13 @@ impl TopicRecord {
                     "The value of {name} in spec.config must be a string, a number, a boolean, or a list of these."
                 )
             })?;
+            let is_brief = |ms: u64| ms < MIN_RETENTION_MS;
+            if name == "retention.ms" && text.trim().parse().is_ok_and(is_brief) {
+                return Err(format!(
+                    "retention.ms in spec.config is {text} milliseconds, which deletes all records. A week is \
+                     604800000, and -1 keeps them. To empty the topic, use `chronik topic delete-records`."
+                ));
+            }
             Ok((name.clone(), text))
         });
         let removed = self.settings.iter();

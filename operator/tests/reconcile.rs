@@ -75,11 +75,11 @@ async fn what_cel_can_see_is_refused_with_a_sentence_that_says_what_to_do() {
         ),
         (
             |it| it["spec"]["pools"][0]["storage"]["size"] = json!("much"),
-            "must be a quantity of at least 16Mi",
+            "must be a quantity of at least 256Mi",
         ),
         (
             |it| it["spec"]["pools"][0]["storage"]["size"] = json!("10"),
-            "must be a quantity of at least 16Mi",
+            "must be a quantity of at least 256Mi",
         ),
         (
             |it| it["spec"]["pools"][0]["resources"] = json!({ "limits": { "memory": "1GB" } }),
@@ -196,7 +196,7 @@ async fn additional_volumes_need_usable_names_and_sizes() {
             json!([volume("disk-2", "1Gi")]),
             Some("lower-case letters and digits"),
         ),
-        (json!([volume("b", "10")]), Some("at least 16Mi")),
+        (json!([volume("b", "10")]), Some("at least 256Mi")),
         (
             json!([volume("b", "1Gi"), volume("b", "2Gi")]),
             Some("uplicate"),

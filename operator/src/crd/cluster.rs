@@ -9,6 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::balancing::{Balancing, Rebalance};
+use super::config::{replicas_rule, retention_rule};
 use super::console::Console;
 use super::listener::{Authorization, Listener, SecretRef};
 use super::metadata::InheritedMetadata;
@@ -84,6 +85,9 @@ use super::status::ChronikClusterStatus;
         .message("The last node id of a pool would be above 2147483647. Lower its firstNodeId."),
     validation = Rule::new("self.pools.map(p, p.?replicas.orValue(self.?replicas.orValue(0))).sum() >= self.metadataVoters")
         .message("The pools have fewer replicas than metadataVoters. Add replicas, or lower metadataVoters (1, 3 or 5)."),
+    validation = replicas_rule("default.replication.factor"),
+    validation = replicas_rule("min.insync.replicas"),
+    validation = retention_rule(),
     validation = Rule::new("!has(self.console) || self.listeners.exists(l, l.name == self.console.listener)")
         .message("console.listener must be the name of a listener. The default listener is called kafka."),
     validation = Rule::new("!has(self.console) || self.listeners.all(l, l.port != 9591 && l.name != 'console')")

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kube::core::Rule;
 use schemars::{Schema, SchemaGenerator, json_schema};
 use serde::de::{Deserialize, Deserializer, Error};
 use serde_json::{Map, Value, json};
@@ -16,6 +17,16 @@ const OPERATOR_SETTINGS: [&str; 7] = [
     "log.dir",
     "log.dirs",
 ];
+
+/// The broker settings whose numbers the schema checks.
+const NUMBER_SETTINGS: [&str; 3] = [
+    "default.replication.factor",
+    "log.retention.ms",
+    "min.insync.replicas",
+];
+
+/// A shorter retention deletes all records, and was meant in days or hours.
+pub const MIN_RETENTION_MS: u64 = 1000;
 
 /// A value as Kafka writes it. `None` unless it is a string, a number, a boolean, or a list of these.
 pub fn setting_text(value: &Value) -> Option<String> {
@@ -53,17 +64,19 @@ pub(super) fn read_settings<'de, D: Deserializer<'de>>(
 }
 
 /// The schema of broker settings. A rule can't read a map whose values have no type, so the settings
-/// that it refuses are declared as fields.
+/// that it checks are declared as fields.
 pub(super) fn settings_schema(_: &mut SchemaGenerator) -> Schema {
     let field =
         json!({ "description": "Set by the operator.", "x-kubernetes-int-or-string": true });
     let fields = OPERATOR_SETTINGS.map(|name| (name.to_owned(), field.clone()));
-    let absent =
-        OPERATOR_SETTINGS.map(|name| format!("!has(self.{})", name.replace('.', "__dot__")));
+    let number =
+        json!({ "description": "A number.", "nullable": true, "x-kubernetes-int-or-string": true });
+    let numbers = NUMBER_SETTINGS.map(|name| (name.to_owned(), number.clone()));
+    let absent = OPERATOR_SETTINGS.map(|name| format!("!has(self.{})", escaped(name)));
     json_schema!({
         "type": "object",
         "maxProperties": 100,
-        "properties": Map::from_iter(fields),
+        "properties": fields.into_iter().chain(numbers).collect::<Map<_, _>>(),
         "x-kubernetes-preserve-unknown-fields": true,
         "x-kubernetes-validations": [{
             "rule": absent.join(" && "),
@@ -71,6 +84,37 @@ pub(super) fn settings_schema(_: &mut SchemaGenerator) -> Schema {
                 broker.rack, listeners, advertised.listeners, log.dir and log.dirs from config.",
         }],
     })
+}
+
+/// The name of a field in a rule.
+fn escaped(name: &str) -> String {
+    name.replace('.', "__dot__")
+}
+
+/// A rule for the spec: a setting of [`NUMBER_SETTINGS`] that is not negative meets `condition`. The brokers judge
+/// other values. One that stays is not checked, so that it keeps no existing cluster from changing.
+fn number_rule(name: &str, condition: &str) -> Rule {
+    let new = format!("self.config.{}", escaped(name));
+    let old = format!("oldSelf.value().config.{}", escaped(name));
+    Rule::new(format!(
+        "!has(self.config) || !has({new}) || (type({new}) == int ? {new} < 0 : !{new}.matches('^[0-9]{{1,18}}$')) \
+         || int({new}) {condition} \
+         || oldSelf.hasValue() && has(oldSelf.value().config) && has({old}) && {old} == {new}"
+    ))
+    .optional_old_self(true)
+}
+
+/// A rule for the spec: a setting asks for no more replicas than there are nodes.
+pub(super) fn replicas_rule(name: &str) -> Rule {
+    let condition = "<= self.pools.map(p, p.?replicas.orValue(self.?replicas.orValue(0))).sum()";
+    let message =
+        format!("{name} in config is more than the cluster has nodes. Lower it, or remove it.");
+    number_rule(name, condition).message(message.as_str())
+}
+
+pub(super) fn retention_rule() -> Rule {
+    number_rule("log.retention.ms", &format!(">= {MIN_RETENTION_MS}"))
+        .message("log.retention.ms in config is less than a second, which deletes all records. A week is 604800000, and -1 keeps them.")
 }
 
 #[cfg(test)]

@@ -38,7 +38,7 @@ pub use acl::{
 };
 pub use balancing::{Balancing, Rebalance, RebalanceStatus};
 pub use cluster::{ChronikCluster, ChronikClusterSpec, DeletionPolicy};
-pub use config::setting_text;
+pub use config::{MIN_RETENTION_MS, setting_text};
 pub use console::{Console, Oidc};
 pub use endpoint::Endpoint;
 pub use external::{

@@ -109,9 +109,15 @@ pub struct DataVolume {
     pub storage_class_name: Option<String>,
 }
 
+/// The journal takes 130 MiB under load, the reserves 32 MiB, and writes stop with less than 64 MiB free. A size that
+/// an earlier release has accepted may stay.
 fn valid_size() -> Rule {
-    Rule::new("isQuantity(self) && quantity(self).compareTo(quantity('16Mi')) >= 0")
-        .message("The size must be a quantity of at least 16Mi, such as 100Gi.")
+    Rule::new(
+        "oldSelf.hasValue() && oldSelf.value() == self \
+         || isQuantity(self) && quantity(self).compareTo(quantity('256Mi')) >= 0",
+    )
+    .optional_old_self(true)
+    .message("The size must be a quantity of at least 256Mi, such as 100Gi.")
 }
 
 /// One of a node's volumes, as a StatefulSet describes it.

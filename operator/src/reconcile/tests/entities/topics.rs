@@ -30,13 +30,14 @@ async fn only_settings_from_the_spec_are_reset() {
         .metadata()
         .topics
         .insert("Orders".into(), existing.clone());
-    let spec = json!({ "topicName": "Orders", "partitions": 3, "config": { "retention.ms": 5 } });
+    let spec =
+        json!({ "topicName": "Orders", "partitions": 3, "config": { "retention.ms": 5000 } });
     fixture.apply("orders", spec).await;
     assert_eq!(fixture.ready("orders"), "True Applied");
     assert_eq!(fixture.status("orders")["partitions"], 3);
     assert_eq!(
         fixture.brokers.metadata().topics["Orders"].configs["retention.ms"],
-        "5"
+        "5000"
     );
 
     fixture.restart().await;
@@ -52,6 +53,7 @@ async fn a_refused_spec_changes_no_setting_even_when_it_is_taken_back() {
     for (value, reason) in [
         (json!("forever"), "False Refused"),
         (json!({ "days": 7 }), "False InvalidConfig"),
+        (json!(7), "False InvalidConfig"),
     ] {
         let mut fixture = Fixture::start().await;
         let own = json!({ "config": { "segment.ms": 60_000 } });
@@ -77,7 +79,7 @@ async fn a_refused_spec_changes_no_setting_even_when_it_is_taken_back() {
 async fn a_check_repairs_the_topic_and_writes_only_an_event_about_that() {
     let mut fixture = Fixture::start().await;
     fixture
-        .apply("orders", json!({ "config": { "retention.ms": 5 } }))
+        .apply("orders", json!({ "config": { "retention.ms": 5000 } }))
         .await;
     let before = fixture.brokers.metadata().topics.clone();
     for topic in fixture.brokers.metadata().topics.values_mut() {
@@ -378,11 +380,11 @@ async fn partitions_that_another_tool_has_added_hold_up_no_other_change() {
         topic.partitions = 4;
     }
     fixture
-        .apply("orders", json!({ "config": { "retention.ms": 5 } }))
+        .apply("orders", json!({ "config": { "retention.ms": 5000 } }))
         .await;
     assert_eq!(
         fixture.brokers.metadata().topics["orders"].configs["retention.ms"],
-        "5"
+        "5000"
     );
     assert_eq!(fixture.status("orders")["partitions"], 4);
     assert_eq!(fixture.ready("orders"), "True MorePartitions");
@@ -394,10 +396,10 @@ async fn partitions_that_another_tool_has_added_hold_up_no_other_change() {
 #[tokio::test]
 async fn the_setting_for_old_record_formats_is_ignored_and_named() {
     let mut fixture = Fixture::start().await;
-    let config = json!({ "message.format.version": "2.8", "retention.ms": 5 });
+    let config = json!({ "message.format.version": "2.8", "retention.ms": 5000 });
     fixture.apply("orders", json!({ "config": config })).await;
     let applied = fixture.brokers.metadata().topics["orders"].configs.clone();
-    assert_eq!(json!(applied), json!({ "retention.ms": "5" }));
+    assert_eq!(json!(applied), json!({ "retention.ms": "5000" }));
     assert_eq!(fixture.ready("orders"), "True Applied");
     let message = fixture.status("orders")["conditions"][0]["message"].to_string();
     assert!(
