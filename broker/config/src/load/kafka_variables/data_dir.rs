@@ -51,7 +51,7 @@ pub(super) fn choose(
 
     let dir = if let Some(dir) = with_data(&candidates, machine)? {
         dir
-    } else if let Some(dir) = with_volume(&candidates)? {
+    } else if let Some(dir) = with_volume(&candidates, machine)? {
         dir
     } else if variables.is_read()
         && machine.depth_in_volume(&default).is_none()
@@ -99,8 +99,13 @@ fn with_data(
     }
 }
 
-fn with_volume(candidates: &[Candidate]) -> Result<Option<PathBuf>, ConfigError> {
-    let volumes = || candidates.iter().filter(|it| it.has_volume);
+fn with_volume(
+    candidates: &[Candidate],
+    machine: &dyn Machine,
+) -> Result<Option<PathBuf>, ConfigError> {
+    // The image declares a volume for the default, so any other one is the user's choice.
+    let (last, first) = candidates.split_at(usize::from(machine.works_in_root()));
+    let volumes = || first.iter().chain(last).filter(|it| it.has_volume);
     // A volume that can't be read may hold the data. The node fails with the cause when it opens it.
     let unreadable = volumes().find(|it| it.content == DirContent::Unreadable);
     match unreadable.or_else(|| volumes().next()) {

@@ -142,6 +142,39 @@ fn a_new_node_takes_the_directory_that_has_a_volume() {
     assert!(error.unwrap_err().contains("holds data of Apache Kafka"));
 }
 
+#[test]
+fn the_volume_that_the_image_declares_is_used_unless_the_user_mounts_another() {
+    let file = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../deploy/images/Containerfile"
+    );
+    let recipe = std::fs::read_to_string(file).unwrap();
+    let declared: Vec<&str> = recipe
+        .lines()
+        .filter(|it| it.starts_with("VOLUME"))
+        .collect();
+    assert_eq!(declared, ["VOLUME /data"]);
+    for (other, expected) in [
+        ((CONFLUENT, EMPTY, None), DEFAULT),
+        ((CONFLUENT, EMPTY, Some(1)), CONFLUENT),
+        ((BITNAMI, EMPTY, Some(2)), BITNAMI),
+    ] {
+        for variables in ["", PLAINTEXT] {
+            let dirs = vec![(DEFAULT, EMPTY, Some(0)), other];
+            let image = Container {
+                dirs,
+                works_in_root: true,
+            };
+            let config = image.load(variables).unwrap();
+            assert_eq!(
+                config.data_dirs,
+                [PathBuf::from(expected)],
+                "{other:?} {variables}"
+            );
+        }
+    }
+}
+
 fn any_dir(path: &'static str) -> impl Strategy<Value = (&'static str, DirContent, Option<usize>)> {
     let contents = vec![DirContent::Missing, EMPTY, OLD_NODE, DirContent::Kafka];
     (
