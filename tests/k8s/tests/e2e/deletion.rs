@@ -104,6 +104,8 @@ fn a_namespace_is_deleted_within_half_a_minute_and_the_manual_brings_its_data_ba
     assert!(time < Duration::from_secs(30), "it took {time:?}");
 
     let namespace = operator.deletable_namespace();
+    // The operator's Role went with the namespace.
+    operator.upgrade(&[]);
     let (_, section) = MANUAL
         .split_once("### After the deletion of a namespace")
         .expect("the section");
