@@ -32,7 +32,8 @@ rules:
     verbs: [get, list]
   - apiGroups: [""]
     resources: [persistentvolumes]
-    verbs: [get]
+    # The operator sets the reclaim policy of its clusters' volumes, so that their data outlasts a deleted namespace.
+    verbs: [get, list, patch]
   - apiGroups: [storage.k8s.io]
     resources: [storageclasses]
     verbs: [get]

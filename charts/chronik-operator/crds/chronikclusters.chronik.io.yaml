@@ -167,7 +167,8 @@ spec:
                   that Kafka calls dynamic takes effect without a restart. A change of any other setting
                   restarts the nodes one after the other. A setting that is removed from this map returns to
                   its default. Dynamic settings that were made with other tools, such as `kafka-configs`, are
-                  kept. A value is a string, a number, a boolean, or a list of these.
+                  kept. If the brokers refuse a setting, nothing of the spec is applied. A value is a string,
+                  a number, a boolean, or a list of these.
                 maxProperties: 100
                 properties:
                   advertised.listeners:
@@ -188,6 +189,12 @@ spec:
                     minimum: -2147483648.0
                     nullable: true
                     x-kubernetes-int-or-string: true
+                  default.replication.factor:
+                    description: A number.
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    nullable: true
+                    x-kubernetes-int-or-string: true
                   listeners:
                     description: Set by the operator.
                     maximum: 2147483647.0
@@ -202,6 +209,18 @@ spec:
                     x-kubernetes-int-or-string: true
                   log.dirs:
                     description: Set by the operator.
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    nullable: true
+                    x-kubernetes-int-or-string: true
+                  log.retention.ms:
+                    description: A number.
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    nullable: true
+                    x-kubernetes-int-or-string: true
+                  min.insync.replicas:
+                    description: A number.
                     maximum: 2147483647.0
                     minimum: -2147483648.0
                     nullable: true
@@ -324,7 +343,8 @@ spec:
                 description: |-
                   What happens to the volumes when the cluster is deleted, or when nodes are removed from it.
                   `Retain`, the default, keeps them: a cluster that is created again under the same name uses
-                  their data. `Delete` deletes the volumes and their data.
+                  their data. The persistent volumes then also outlast their claims and the namespace. `Delete`
+                  deletes the volumes and their data.
                 enum:
                 - Retain
                 - Delete
@@ -1109,7 +1129,6 @@ spec:
                             minimum: 0.0
                             pattern: ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]{1,2})?$
                             x-kubernetes-int-or-string: true
-                          maxProperties: 16
                           type: object
                         requests:
                           additionalProperties:
@@ -1117,12 +1136,8 @@ spec:
                             minimum: 0.0
                             pattern: ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]{1,2})?$
                             x-kubernetes-int-or-string: true
-                          maxProperties: 16
                           type: object
                       type: object
-                      x-kubernetes-validations:
-                      - message: A request can't be above its limit. Lower the request, or raise the limit.
-                        rule: '!has(self.requests) || !has(self.limits) || self.requests.all(key, !(key in self.limits) || (type(self.requests[key]) == int && type(self.limits[key]) == int ? self.requests[key] <= self.limits[key] : quantity(string(self.requests[key])).compareTo(quantity(string(self.limits[key]))) <= 0))'
                     storage:
                       description: Volumes of each node.
                       properties:
@@ -1150,8 +1165,9 @@ spec:
                                 minLength: 1
                                 type: string
                                 x-kubernetes-validations:
-                                - message: The size must be a quantity of at least 16Mi, such as 100Gi.
-                                  rule: isQuantity(self) && quantity(self).compareTo(quantity('16Mi')) >= 0
+                                - message: The size must be a quantity of at least 256Mi, such as 100Gi.
+                                  optionalOldSelf: true
+                                  rule: oldSelf.hasValue() && oldSelf.value() == self || isQuantity(self) && quantity(self).compareTo(quantity('256Mi')) >= 0
                               storageClassName:
                                 description: |-
                                   Name of the volume's storage class. Defaults to the default storage class of the Kubernetes
@@ -1177,8 +1193,9 @@ spec:
                           minLength: 1
                           type: string
                           x-kubernetes-validations:
-                          - message: The size must be a quantity of at least 16Mi, such as 100Gi.
-                            rule: isQuantity(self) && quantity(self).compareTo(quantity('16Mi')) >= 0
+                          - message: The size must be a quantity of at least 256Mi, such as 100Gi.
+                            optionalOldSelf: true
+                            rule: oldSelf.hasValue() && oldSelf.value() == self || isQuantity(self) && quantity(self).compareTo(quantity('256Mi')) >= 0
                         storageClassName:
                           description: |-
                             Name of the volume's storage class. Defaults to the default storage class of the Kubernetes
@@ -1702,7 +1719,6 @@ spec:
                                 minimum: 0.0
                                 pattern: ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]{1,2})?$
                                 x-kubernetes-int-or-string: true
-                              maxProperties: 16
                               type: object
                             requests:
                               additionalProperties:
@@ -1710,12 +1726,8 @@ spec:
                                 minimum: 0.0
                                 pattern: ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]{1,2})?$
                                 x-kubernetes-int-or-string: true
-                              maxProperties: 16
                               type: object
                           type: object
-                          x-kubernetes-validations:
-                          - message: A request can't be above its limit. Lower the request, or raise the limit.
-                            rule: '!has(self.requests) || !has(self.limits) || self.requests.all(key, !(key in self.limits) || (type(self.requests[key]) == int && type(self.limits[key]) == int ? self.requests[key] <= self.limits[key] : quantity(string(self.requests[key])).compareTo(quantity(string(self.limits[key]))) <= 0))'
                         containers:
                           description: Containers to run beside the broker, such as a log shipper.
                           items:
@@ -2182,7 +2194,6 @@ spec:
                                       minimum: 0.0
                                       pattern: ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]{1,2})?$
                                       x-kubernetes-int-or-string: true
-                                    maxProperties: 16
                                     type: object
                                   requests:
                                     additionalProperties:
@@ -2190,12 +2201,8 @@ spec:
                                       minimum: 0.0
                                       pattern: ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]{1,2})?$
                                       x-kubernetes-int-or-string: true
-                                    maxProperties: 16
                                     type: object
                                 type: object
-                                x-kubernetes-validations:
-                                - message: A request can't be above its limit. Lower the request, or raise the limit.
-                                  rule: '!has(self.requests) || !has(self.limits) || self.requests.all(key, !(key in self.limits) || (type(self.requests[key]) == int && type(self.limits[key]) == int ? self.requests[key] <= self.limits[key] : quantity(string(self.requests[key])).compareTo(quantity(string(self.limits[key]))) <= 0))'
                               restartPolicy:
                                 type: string
                               restartPolicyRules:
@@ -3140,10 +3147,21 @@ spec:
               replaceLostVolumes:
                 description: |-
                   Whether the operator gives a node empty volumes when the machine with its local volume is gone,
-                  which means that the Kubernetes Node has been deleted for a minute. It replaces the volumes of one
+                  which means that the Kubernetes Node has been deleted for `replaceLostVolumesAfter`.
+                  It replaces the volumes of one
                   node at a time, none while a third of the nodes are away or there is no Raft leader, and none that
                   may have the last copy of a partition. Off by default. A change restarts no node.
                 type: boolean
+              replaceLostVolumesAfter:
+                description: |-
+                  How long a machine may be gone before `replaceLostVolumes` gives up its volumes. Defaults to `15m`.
+                  The time begins again after an outage of the cluster. A change restarts no node.
+                maxLength: 32
+                nullable: true
+                type: string
+                x-kubernetes-validations:
+                - message: This must be a duration above zero in days, hours, minutes and seconds, such as 30s, 1h30m or 7d.
+                  rule: self.matches('^([0-9]{1,4}d)?([0-9]{1,5}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$') && self.matches('[1-9]')
               replicas:
                 description: |-
                   Number of nodes of the pool that has no `replicas` of its own. `kubectl scale` and
@@ -3232,6 +3250,15 @@ spec:
               rule: self.pools.all(p, p.firstNodeId + p.?replicas.orValue(self.?replicas.orValue(0)) <= 2147483647)
             - message: The pools have fewer replicas than metadataVoters. Add replicas, or lower metadataVoters (1, 3 or 5).
               rule: self.pools.map(p, p.?replicas.orValue(self.?replicas.orValue(0))).sum() >= self.metadataVoters
+            - message: default.replication.factor in config is more than the cluster has nodes. Lower it, or remove it.
+              optionalOldSelf: true
+              rule: '!has(self.config) || !has(self.config.default__dot__replication__dot__factor) || (type(self.config.default__dot__replication__dot__factor) == int ? self.config.default__dot__replication__dot__factor < 0 : !self.config.default__dot__replication__dot__factor.matches(''^[0-9]{1,18}$'')) || int(self.config.default__dot__replication__dot__factor) <= self.pools.map(p, p.?replicas.orValue(self.?replicas.orValue(0))).sum() || oldSelf.hasValue() && has(oldSelf.value().config) && has(oldSelf.value().config.default__dot__replication__dot__factor) && oldSelf.value().config.default__dot__replication__dot__factor == self.config.default__dot__replication__dot__factor'
+            - message: min.insync.replicas in config is more than the cluster has nodes. Lower it, or remove it.
+              optionalOldSelf: true
+              rule: '!has(self.config) || !has(self.config.min__dot__insync__dot__replicas) || (type(self.config.min__dot__insync__dot__replicas) == int ? self.config.min__dot__insync__dot__replicas < 0 : !self.config.min__dot__insync__dot__replicas.matches(''^[0-9]{1,18}$'')) || int(self.config.min__dot__insync__dot__replicas) <= self.pools.map(p, p.?replicas.orValue(self.?replicas.orValue(0))).sum() || oldSelf.hasValue() && has(oldSelf.value().config) && has(oldSelf.value().config.min__dot__insync__dot__replicas) && oldSelf.value().config.min__dot__insync__dot__replicas == self.config.min__dot__insync__dot__replicas'
+            - message: log.retention.ms in config is less than a second, which deletes all records. A week is 604800000, and -1 keeps them.
+              optionalOldSelf: true
+              rule: '!has(self.config) || !has(self.config.log__dot__retention__dot__ms) || (type(self.config.log__dot__retention__dot__ms) == int ? self.config.log__dot__retention__dot__ms < 0 : !self.config.log__dot__retention__dot__ms.matches(''^[0-9]{1,18}$'')) || int(self.config.log__dot__retention__dot__ms) >= 1000 || oldSelf.hasValue() && has(oldSelf.value().config) && has(oldSelf.value().config.log__dot__retention__dot__ms) && oldSelf.value().config.log__dot__retention__dot__ms == self.config.log__dot__retention__dot__ms'
             - message: console.listener must be the name of a listener. The default listener is called kafka.
               rule: '!has(self.console) || self.listeners.exists(l, l.name == self.console.listener)'
             - message: With a console, no listener can have its port 9591, or be called console.
@@ -3280,7 +3307,7 @@ spec:
                 description: |-
                   Conditions of the cluster. `Ready`: it matches its spec and serves clients. `Reconciling`:
                   the operator is changing it. `Stalled`: the operator can't continue until a person acts, and
-                  the message says what to do. `DataSafe`: every partition has all its replicas in sync.
+                  the message says what to do. `DataSafe`: every partition has several replicas, and all are in sync.
                   `ListenersReady`: all nodes have the listeners and the authorization of the spec. `Balanced`:
                   the load of the nodes is even. It is present with `rebalance: Continuous`, or while a node has
                   no partitions. `BackupHealthy`: the last backup is recent and complete. It is present with

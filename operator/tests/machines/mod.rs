@@ -78,9 +78,7 @@ impl MachineTest {
         pool["replicas"] = nodes.into();
         pool["storage"]["storageClassName"] = self.namespace.name().into();
         pool["template"] = machine::pod_template(self.namespace.name());
-        let config = json!({
-            "offsets.topic.num.partitions": "4",
-        });
+        let config = json!({ "offsets.topic.num.partitions": "4" });
         let overrides = json!({ "pools": [pool], "config": config, "deletionPolicy": "Delete" });
         self.namespace
             .api()

@@ -158,7 +158,7 @@ impl CrashTest {
         let mut pool = pool("main", 0);
         pool["storage"]["storageClassName"] = self.namespace.name().into();
         let config = json!({
-            "offsets.topic.num.partitions": "4",
+            "log.retention.ms": "86400000", "offsets.topic.num.partitions": "4",
         });
         let overrides = json!({
             "pools": [pool], "config": config, "deletionPolicy": "Delete", "rebalance": "OnScale",

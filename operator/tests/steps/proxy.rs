@@ -8,6 +8,7 @@ use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode, header, request::Parts};
 use axum::response::{IntoResponse, Response};
+use chronik_operator::admin::proto::SetConfigsRequest;
 use kube::Client;
 use prost::Message;
 use tokio::net::TcpListener;
@@ -187,9 +188,11 @@ fn admin_write(parts: &Parts, body: &Bytes) -> Option<Write> {
     {
         return None;
     }
-    let node = body
-        .get(GRPC_PREFIX_LEN..)
-        .and_then(|message| NodeRequest::decode(message).ok()?.node);
+    let message = body.get(GRPC_PREFIX_LEN..).unwrap_or_default();
+    if call == "SetConfigs" && SetConfigsRequest::decode(message).is_ok_and(|it| it.validate_only) {
+        return None;
+    }
+    let node = NodeRequest::decode(message).ok().and_then(|it| it.node);
     let name = match call {
         // Protobuf omits the node id 0.
         "PrepareStop" | "CancelStop" | "DrainNode" | "CancelDrain" | "RemoveNode"

@@ -74,7 +74,7 @@ pub fn unreplicated_topics(image: &Image) -> Option<proto::UnreplicatedTopics> {
     let has_one_copy =
         |it: &PartitionRegistration| established_replicas(it).min(it.target().len()) < 2;
     let topics = image.topics();
-    let topics = topics.filter(|topic| topic.partitions.iter().any(has_one_copy));
+    let topics = topics.filter(|topic| topic.partitions.iter().any(|it| has_one_copy(it)));
     let mut names: Vec<&str> = topics.map(|topic| &*topic.name).collect();
     names.sort_unstable();
     let listed = names.iter().take(MAX_LISTED_TOPICS);

@@ -6,12 +6,11 @@ use std::sync::Arc;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use proptest::prelude::*;
-use proto::{DescribeClusterResponse, NodesConfig, RaftGroup, RaftMember};
+use proto::{DescribeClusterResponse, RaftGroup, RaftMember};
 use serde_json::{Value, json};
 
 use crate::admin::{AdminResponses, proto};
 use crate::cases::cases;
-use crate::crd::ChronikCluster;
 use crate::decode::decode;
 use crate::lifecycle::{ClaimPhase, ClusterState, decide};
 use crate::reconcile::common::memory::ClusterMemory;

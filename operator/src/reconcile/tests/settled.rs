@@ -25,6 +25,8 @@ async fn a_refused_step_is_not_repeated_each_second() {
     change_spec(&server, &json!({ "image": "chronik:2" }));
     operator.settle().await;
     let writes = server.writes();
-    let evictions = writes.iter().filter(|it| *it == "POST pods/events-main-0");
-    assert_eq!(evictions.count(), 1, "{writes:#?}");
+    let deletions = writes
+        .iter()
+        .filter(|it| *it == "DELETE pods/events-main-0");
+    assert_eq!(deletions.count(), 1, "{writes:#?}");
 }

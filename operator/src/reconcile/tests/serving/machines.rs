@@ -356,7 +356,7 @@ async fn a_replaced_volume_is_kept_until_its_replicas_are_copied() {
 
         if is_taken_over {
             change(&fixture.server, VOLUMES, "pv-2", |it| {
-                it["spec"]["claimRef"]["uid"] = json!("rescue")
+                it["spec"]["claimRef"]["uid"] = json!("rescue");
             });
         }
         fixture.brokers().nodes[2].out_of_sync = 0;

@@ -14,7 +14,7 @@ pub(super) const VOLUMES: &str = "persistentvolumes";
 pub(super) fn bind(server: &ApiServer, node: i32, policy: &str) {
     let (claim, name) = (format!("data-events-main-{node}"), format!("pv-{node}"));
     change(server, CLAIMS, &claim, |it| {
-        it["spec"]["volumeName"] = json!(name)
+        it["spec"]["volumeName"] = json!(name);
     });
     let uid = server.get(CLAIMS, &claim).expect("the claim")["metadata"]["uid"].take();
     let spec = json!({
@@ -111,7 +111,7 @@ async fn a_claim_cannot_make_the_operator_change_the_volume_of_another() {
     let fixture = Fixture::start(json!({})).await;
     bind(&fixture.server, 0, "Delete");
     change(&fixture.server, VOLUMES, "pv-0", |it| {
-        it["spec"]["claimRef"]["uid"] = json!("other")
+        it["spec"]["claimRef"]["uid"] = json!("other");
     });
     fixture.operator.settle().await;
     assert_eq!(fixture.reclaim_policies(), ["Delete"]);

@@ -111,7 +111,7 @@ async fn a_refusal_outlasts_the_operator_while_no_broker_answers() {
         .change(json!({ "config": { "num.partitons": "3" } }))
         .await;
     change(&fixture.server, "pods", "events-main-0", |it| {
-        it["status"] = json!({})
+        it["status"] = json!({});
     });
     fixture.restart_operator();
     fixture.operator.settle().await;
