@@ -71,14 +71,14 @@ impl Remote {
     /// Does no I/O. To be called before the logs are compacted, because that has to wait for uploads.
     pub fn new(parts: RemoteParts, options: RemoteOptions) -> Arc<Self> {
         let ownership = Ownership::new(
-            parts.store.clone(),
+            parts.store,
             Arc::clone(&parts.metadata),
             parts.rng.clone(),
             options.ownership,
         );
         let context = RemoteContext {
             node: parts.settings.node(),
-            store: parts.store,
+            store: ownership.verified_store(),
             metadata: parts.metadata,
             partitions: parts.partitions,
             settings: parts.settings,

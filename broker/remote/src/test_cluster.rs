@@ -58,8 +58,17 @@ pub(crate) struct TestCluster {
 
 impl TestCluster {
     pub(crate) async fn start(setup: LeaderSetup, options: BackupOptions) -> Self {
-        let leader = setup.start();
-        let (plane, store) = (&leader.node.plane, leader.bucket.store());
+        let mut opened = None;
+        let leader = setup.start_with(|node, bucket| {
+            let checks = OwnershipOptions::new(options.interval);
+            let ownership =
+                Ownership::new(bucket.store(), node.plane.clone(), Rng::seeded(1), checks);
+            let store = ownership.verified_store();
+            opened = Some((ownership, store.clone()));
+            store
+        });
+        let (ownership, store) = opened.expect("the leader has opened it");
+        let plane = &leader.node.plane;
         let claim = *plane.image().timeline_claim().expect("it is claimed");
         let object = TimelineObject {
             timeline: claim.timeline,
@@ -68,9 +77,7 @@ impl TestCluster {
             cluster_id: "test".to_owned(),
             restored_from: None,
         };
-        assert!(object.create(&store).await.is_ok());
-        let checks = OwnershipOptions::new(options.interval);
-        let ownership = Ownership::new(store.clone(), plane.clone(), Rng::seeded(1), checks);
+        assert!(object.create(&leader.bucket.store()).await.is_ok());
         let backups = Backups::new(BackupContext {
             store,
             metadata: TestMember::for_nodes(plane, [NodeId::FIRST].into_iter()).remove(0),

@@ -30,6 +30,7 @@ use crate::memory::MemoryBudget;
 use crate::ownership::OwnershipState;
 use crate::recovery::Recovery;
 use crate::retention::Retention;
+use crate::store::Store;
 use crate::store::sim::SimStore;
 use crate::upload::{UploadDelay, UploadOptions, Uploader};
 
@@ -89,11 +90,17 @@ impl LeaderSetup {
     }
 
     pub(crate) fn start(self) -> TestLeader {
-        let node = TestNode::running();
+        self.start_with(|_, bucket| bucket.store())
+    }
+
+    /// `open` returns the handle through which the node uses the bucket.
+    pub(crate) fn start_with(self, open: impl FnOnce(&TestNode, &SimStore) -> Store) -> TestLeader {
+        let (node, bucket) = (TestNode::running(), SimStore::new(1));
         for command in claim_commands() {
             node.command(command);
         }
-        TestLeader::start(node, self, SimStore::new(1))
+        let store = open(&node, &bucket);
+        TestLeader::start(node, self, bucket, store)
     }
 }
 
@@ -109,7 +116,7 @@ pub(crate) struct TestLeader {
 }
 
 impl TestLeader {
-    fn start(node: TestNode, setup: LeaderSetup, bucket: SimStore) -> Self {
+    fn start(node: TestNode, setup: LeaderSetup, bucket: SimStore, store: Store) -> Self {
         *node.settings.log.lock() = Arc::new(setup.log.clone());
         let settings = [
             ("chronik.remote.url", "file:///bucket"),
@@ -122,7 +129,7 @@ impl TestLeader {
         let settings = Arc::new(Settings::new(config));
         let context = RemoteContext {
             node: NODE,
-            store: bucket.store(),
+            store,
             metadata: node.plane.clone(),
             partitions: node.partitions.clone(),
             settings: settings.clone(),
@@ -206,7 +213,8 @@ impl TestLeader {
             TimeoutScale::default(),
         );
         node.plane = plane;
-        let restarted = Self::start(node, self.setup, self.bucket);
+        let store = self.bucket.store();
+        let restarted = Self::start(node, self.setup, self.bucket, store);
         let image = restarted.node.plane.image();
         restarted
             .node

@@ -320,7 +320,7 @@ impl TestController {
         let checks = OwnershipOptions::new(options.interval);
         let ownership = Ownership::new(store.clone(), plane, Rng::seeded(1), checks);
         let backups = Backups::new(BackupContext {
-            store: store.clone(),
+            store: ownership.verified_store(),
             metadata,
             ownership: ownership.clone(),
             leaders: leaders.clone(),

@@ -311,8 +311,10 @@ async fn an_idle_cluster_writes_one_object_each_interval_and_reads_no_backup() {
     assert_eq!(sim.requests(Operation::Put) - puts, 6);
     assert_eq!(sim.changes().len() - changes, 6);
     let timeline = sim.object(&keys::timeline(Timeline::FIRST));
+    // The store is recognised by the preamble of the last backup, before and after each put.
+    let preambles = 6 * 2 * super::format::PREAMBLE_BYTES;
     assert_eq!(
-        (bytes_read() - before) % timeline.expect("claimed").len() as u64,
+        (bytes_read() - before - preambles) % timeline.expect("claimed").len() as u64,
         0
     );
 }

@@ -32,7 +32,7 @@ use crate::backup::{
 };
 use crate::manifest::{ObjectEntry, ObjectError};
 use crate::ownership::backup_ids;
-use crate::store::{ErrorKind, Store};
+use crate::store::Store;
 
 /// How many pinned backups a check looks at. Each may be the only one that has a deleted topic.
 const PINNED_AT_ONCE: usize = 4;
@@ -322,9 +322,7 @@ impl Checks {
 fn is_lasting(failure: &BackupFailure) -> bool {
     match failure {
         BackupFailure::Object(ObjectError::Store(error))
-        | BackupFailure::LastBackup(BackupError::Store(error)) => {
-            error.kind != ErrorKind::Transient
-        }
+        | BackupFailure::LastBackup(BackupError::Store(error)) => !error.kind.is_outage(),
         BackupFailure::Object(_) | BackupFailure::LastBackup(_) => true,
         _ => false,
     }

@@ -14,7 +14,7 @@ use super::{Key, LostObjects};
 use crate::backup::{VerifyDepth, read_object};
 use crate::keys;
 use crate::manifest::{self, ObjectEntry, ObjectError};
-use crate::store::{ErrorKind, ObjectInfo, Store, StoreError};
+use crate::store::{ObjectInfo, Store, StoreError};
 
 const MANIFESTS_AT_ONCE: usize = 16;
 /// Each download takes up to 8 MiB.
@@ -86,7 +86,7 @@ impl Scan {
         let verdict = self.verdicts.entry(manifest).or_insert(Verdict::Whole);
         if !error.is_lost() {
             *verdict = Verdict::Unread.max(*verdict);
-            if matches!(&error, ObjectError::Store(it) if it.kind == ErrorKind::Transient) {
+            if matches!(&error, ObjectError::Store(it) if it.kind.is_outage()) {
                 self.transient_errors += 1;
             }
             if self.transient_errors > MAX_TRANSIENT_ERRORS {

@@ -25,7 +25,7 @@ use crate::keys;
 use crate::manifest::{self, ObjectError};
 use crate::ownership::NotOwner;
 use crate::proof::{Garbage, ObjectReason, References, Unproven, delete_objects};
-use crate::store::{DELETE_BATCH, ErrorKind, Store, StoreError};
+use crate::store::{DELETE_BATCH, Store, StoreError};
 
 /// After so many batches in a row have failed, a round ends.
 const MAX_FAILED_BATCHES: u32 = 20;
@@ -64,7 +64,7 @@ impl DeletionError {
         match self {
             Self::Store(error)
             | Self::Backup(BackupError::Store(error))
-            | Self::Manifest(ObjectError::Store(error)) => error.kind == ErrorKind::Transient,
+            | Self::Manifest(ObjectError::Store(error)) => error.kind.is_outage(),
             Self::NotOwner(reason) => reason.is_undecided(),
             Self::Barrier(_) => true,
             Self::Backup(_) | Self::Manifest(_) | Self::Unproven(_) => false,

@@ -7,9 +7,13 @@
 //! - `timeline_object`: the objects in `timelines/`
 //! - `not_owner`: the reasons not to write
 //! - this file: [`Ownership`], which claims a timeline and checks it
+//! - `identity`: how each request makes sure that it reaches the cluster's store
 //! - `inherited`: how it moves on to the next timeline after a quorum recovery
 //! - `signs_of_life`: how the owner shows that it still runs
 
+mod identity;
+#[cfg(test)]
+mod identity_tests;
 mod inherited;
 mod not_owner;
 mod signs_of_life;
@@ -31,7 +35,7 @@ pub use not_owner::{NotOwner, ResetError};
 pub(crate) use signs_of_life::{MAX_PERIOD, SignOfLife};
 pub(crate) use timeline_object::TimelineError;
 pub use timeline_object::TimelineObject;
-use tokio::sync::{Mutex, watch};
+use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::Instant;
 
 use crate::keys;
@@ -74,6 +78,8 @@ pub struct Ownership {
     /// When the last successful check began. Locked during a check, so that an old result never
     /// replaces a newer one.
     last_success: Mutex<Instant>,
+    /// A request, or the check of another caller, has found another store.
+    check_now: Notify,
 }
 
 impl Ownership {
@@ -91,6 +97,7 @@ impl Ownership {
             state: watch::Sender::new(Err(NotOwner::Unchecked)),
             last_error: watch::Sender::new(None),
             last_success: Mutex::new(Instant::now()),
+            check_now: Notify::new(),
         })
     }
 
@@ -109,7 +116,7 @@ impl Ownership {
     }
 
     /// Checks at once, then each interval and whenever the cluster's claim changes. Repeats a check that got
-    /// no answer, also that of another caller. Never returns.
+    /// no answer, also that of another caller, or that found another store. Never returns.
     pub async fn run(&self) {
         let basis = |image: &Image| (image.cluster_version(), image.timeline_claim().copied());
         let mut images = self.metadata.subscribe();
@@ -123,7 +130,7 @@ impl Ownership {
         loop {
             let checked = basis(&images.borrow_and_update());
             let mut pause = self.options.check_interval;
-            if let Err(NotOwner::Unreachable(_) | NotOwner::Damaged { .. }) = self.check().await {
+            if self.check().await.is_err_and(|it| it.may_end_soon()) {
                 failures = failures.saturating_add(1);
                 pause = pause.min(backoff.with_jitter(failures, &self.rng));
             } else {
@@ -143,6 +150,7 @@ impl Ownership {
                 biased;
                 () = changed => {}
                 () = failed_elsewhere, if failures == 0 => {}
+                () = self.check_now.notified(), if failures == 0 => {}
                 () = tokio::time::sleep(pause) => {}
             }
         }
@@ -168,6 +176,10 @@ impl Ownership {
         self.last_error.send_replace(error);
         if result.is_ok() {
             *last_success = began;
+        }
+        if self.state().is_ok() && result.as_ref().is_err_and(NotOwner::is_stopped) {
+            // `run` has to repeat the check, whoever has asked for this one.
+            self.check_now.notify_one();
         }
         if !keeps_state {
             self.publish(result.clone());

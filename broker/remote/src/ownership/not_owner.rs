@@ -47,7 +47,7 @@ pub enum NotOwner {
     )]
     LaterBackup { store: String, key: String },
     #[error(
-        "{store}/{key} does not exist, so objects were deleted, or this is not the store that the cluster has written to; correct chronik.remote.url or bring the objects back, or else {NEW_PREFIX}"
+        "{store}/{key} does not exist, so objects were deleted, or this is not the store that the cluster has written to; mount its volume, correct chronik.remote.url or bring the objects back, or else {NEW_PREFIX}"
     )]
     Missing { store: String, key: String },
     #[error(
@@ -78,6 +78,17 @@ impl NotOwner {
         matches!(
             self,
             Self::Unchecked | Self::Unreachable(_) | Self::Damaged { .. }
+        )
+    }
+
+    /// Whether the next check may succeed without any change in the cluster, as when a volume is mounted again.
+    pub(super) fn may_end_soon(&self) -> bool {
+        matches!(
+            self,
+            Self::Unreachable(_)
+                | Self::Damaged { .. }
+                | Self::Missing { .. }
+                | Self::PrefixInUse { .. }
         )
     }
 

@@ -44,6 +44,7 @@ use crate::manifest::{Manifest, ObjectError};
 use crate::memory::MemoryBudget;
 use crate::ownership::NotOwner;
 use crate::proof::{GivenUp, RecordReason, count_given_up};
+use crate::store::ErrorKind;
 use crate::upload::UploadOptions;
 
 static FAILED_RECOVERIES: RateLimitedLog = RateLimitedLog::new("failed recoveries");
@@ -357,19 +358,26 @@ impl Recovery {
     fn may_skip(&self, attempt: &Attempt, error: &ObjectError) -> bool {
         let is_loss_allowed = attempt.log.cause() == RecoveryCause::UncleanElection
             || self.is_loss_accepted(&attempt.log);
-        let ownership = self.context.ownership.borrow();
-        error.is_lost()
-            && ownership
-                .as_ref()
-                .is_err_and(|it| it.is_stopped() && !it.is_undecided())
+        self.went_with_store(error)
             && attempt.next.is_none()
             && is_loss_allowed
             && !attempt.log.partition().log().config().tiering.is_tiered
     }
 
+    /// Whether an object is not there, and a check has found that the store is not the cluster's any more.
+    fn went_with_store(&self, error: &ObjectError) -> bool {
+        let is_wrong_store =
+            matches!(error, ObjectError::Store(it) if it.kind == ErrorKind::WrongStore);
+        let ownership = self.context.ownership.borrow();
+        (error.is_lost() || is_wrong_store)
+            && (ownership.as_ref()).is_err_and(|it| it.is_stopped() && !it.is_undecided())
+    }
+
     /// Whether a leader that has lost its end may do without the remote log, whose manifest is lost.
     fn gives_up_manifest(&self, attempt: &Attempt, error: &ObjectError) -> bool {
-        error.is_lost() && attempt.manifest.is_none() && self.is_loss_accepted(&attempt.log)
+        (error.is_lost() || self.went_with_store(error))
+            && attempt.manifest.is_none()
+            && self.is_loss_accepted(&attempt.log)
     }
 
     /// Whether an administrator has given up what neither the store nor a replica has.

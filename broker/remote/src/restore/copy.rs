@@ -21,9 +21,9 @@ use uuid::Uuid;
 use super::{RETRY_DELAY, Restore, RestoreError, may_retry};
 use crate::backup::{self, Backup, Problem, Verification, VerifyDepth};
 use crate::keys;
-use crate::ownership::{SignOfLife, TimelineObject, backup_ids, timelines};
+use crate::ownership::{SignOfLife, TimelineError, TimelineObject, backup_ids, timelines};
 use crate::proof::{ObjectReason, delete_proven};
-use crate::store::{Backend, ErrorKind, Failure, Page, Store, StoreError, StoreOptions};
+use crate::store::{Backend, ErrorKind, Failure, Identity, Page, Store, StoreError, StoreOptions};
 
 /// Each is in memory as a whole.
 const OBJECTS_AT_ONCE: usize = 4;
@@ -78,16 +78,25 @@ impl Restore<'_> {
     }
 
     /// Objects that are lost in the source stay lost, and their partitions say so when they load.
-    pub(super) async fn copy(&self, source: &Store, backup: &Backup) -> Result<(), RestoreError> {
+    pub(super) async fn copy(
+        &self,
+        source: &Store,
+        backup: &Backup,
+        reserved: Timeline,
+    ) -> Result<(), RestoreError> {
         let id = backup.header.id;
-        let pass = |depth| self.copy_objects(source, backup, depth);
+        let target = &self.store.with_identity(Arc::new(Reservation {
+            store: self.store.clone(),
+            object: TimelineObject::read(self.store, reserved).await?,
+        }));
+        let pass = |depth| Self::copy_objects(source, target, backup, depth);
         check_is_kept(source, id, &pass(VerifyDepth::Indexes).await?).await?;
         let mut problems = pass(VerifyDepth::Everything).await?;
         if problems.iter().any(|it| !it.is_missing) {
             // The damage may have happened on the way, or have been repaired since an earlier attempt.
             let damaged = problems.into_iter().map(|it| (it.key, 0));
             let reserved = self.reserved_timeline(source).await?;
-            delete_proven(self.store, damaged, ObjectReason::DamagedCopy { reserved }).await?;
+            delete_proven(target, damaged, ObjectReason::DamagedCopy { reserved }).await?;
             problems = pass(VerifyDepth::Everything).await?;
         }
         check_is_kept(source, id, &problems).await?;
@@ -102,21 +111,22 @@ impl Restore<'_> {
         copy.header.kept.clear();
         let parts = blocking(move || copy.encode()).await;
         let parts = parts.ok_or(RestoreError::TooLarge(id))?;
-        match self.store.put(&keys::backup(id), parts).await {
+        match target.put(&keys::backup(id), parts).await {
             Err(error) if error.kind != ErrorKind::AlreadyExists => Err(error.into()),
             _ => Ok(()),
         }
     }
 
     async fn copy_objects(
-        &self,
         source: &Store,
+        target: &Store,
         backup: &Backup,
         depth: VerifyDepth,
     ) -> Result<Vec<Problem>, StoreError> {
         let copier = Copier {
             source: source.clone(),
-            target: self.store.clone(),
+            target: target.without_identity(),
+            verified_target: target.clone(),
             turns: Semaphore::new(OBJECTS_AT_ONCE),
         };
         let options = StoreOptions {
@@ -161,10 +171,36 @@ fn mark_of(source: &Store) -> Uuid {
     Uuid::from_u128(crc_fast::crc32_iscsi(source.name().as_bytes()).into())
 }
 
+/// The new prefix is the place that has the object with which it was reserved (rule 28).
+struct Reservation {
+    store: Store,
+    object: TimelineObject,
+}
+
+#[async_trait]
+impl Identity for Reservation {
+    async fn verify(&self) -> Result<(), Failure> {
+        let (store, key) = (self.store.name(), keys::timeline(self.object.timeline));
+        let reason = match TimelineObject::read(&self.store, self.object.timeline).await {
+            Ok(object) if object == self.object => return Ok(()),
+            Err(TimelineError::Store(error)) if error.kind != ErrorKind::NotFound => {
+                return Err(Failure::new(error.kind, error.to_string()));
+            }
+            Ok(_) => format!("{store}/{key} is not the object that this restore has written"),
+            Err(error) => error.to_string(),
+        };
+        let reason = format!("this is not the store in which the copy began: {reason}");
+        Err(Failure::new(ErrorKind::WrongStore, reason))
+    }
+}
+
 /// Reads from the target, after copying the object to it if necessary.
 struct Copier {
     source: Store,
+    /// For reads, which mostly find nothing at first.
     target: Store,
+    /// For puts.
+    verified_target: Store,
     turns: Semaphore,
 }
 
@@ -185,7 +221,7 @@ impl Copier {
                 read => read,
             };
             match read {
-                Err(error) if error.kind == ErrorKind::Transient && may_retry(&mut deadline) => {
+                Err(error) if error.kind.is_outage() && may_retry(&mut deadline) => {
                     if let Some(line) = FAILURES.line() {
                         tracing::warn!(%error, left_out = line.left_out(), "cannot copy an object yet; retrying");
                     }
@@ -204,7 +240,7 @@ impl Copier {
             found => return found.map(drop),
         }
         let object = self.source.get(key, MAX_OBJECT_BYTES).await?;
-        self.target.put(key, vec![object]).await
+        self.verified_target.put(key, vec![object]).await
     }
 }
 

@@ -703,3 +703,36 @@ async fn rule_23_a_drill_does_not_wait_for_a_topic_whose_objects_it_cannot_copy(
         assert_eq!(image.remote_logs().count(), 1 + usize::from(has_it));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn rule_28_a_copy_is_whole_although_its_prefix_was_an_empty_place_for_a_while() {
+    let mut source = TestController::start(OPTIONS).await;
+    let id = source.leaders.create("orders", &[0]);
+    source.leaders.append(id, 1);
+    let backup = source.back_up().await;
+    source.tasks.shutdown().await;
+    let (target, empty) = (SimStore::new(1), SimStore::new(2));
+    let (place, is_away) = (target.clone(), Mutex::new((false, None)));
+    // From the first read of an object until the backup is written, or for ten seconds.
+    let new = with_obstacles(&target, move |it| {
+        let (is_away, since) = &mut *is_away.lock();
+        let has_ended = since.is_some_and(|since: Instant| {
+            since.elapsed() > Duration::from_secs(10)
+                || (it.operation == Operation::Put && it.key.starts_with(keys::BACKUPS))
+        });
+        let begins =
+            since.is_none() && it.operation == Operation::Get && it.key.starts_with(keys::LOGS);
+        if begins || (*is_away && has_ended) {
+            place.swap_objects(&empty);
+            (*is_away, *since) = (begins, Some(Instant::now()));
+        }
+        None
+    });
+    let request = RestoreRequest {
+        source: Some(source.sim.store()),
+        ..plain()
+    };
+    first_image(&new, &request, &Rng::seeded(1)).await.unwrap();
+    let named = source.named_keys(&backup.backup.image).await;
+    assert_eq!(target.keys(keys::LOGS), Vec::from_iter(named));
+}

@@ -262,7 +262,7 @@ impl Restore<'_> {
                 Some(_) => return Err(RestoreError::NotEmpty(self.store.name().to_owned())),
                 None => self.reserve(source, backup, next).await.map(|()| next)?,
             };
-            self.copy(source, backup).await?;
+            self.copy(source, backup, reserved).await?;
             // A second process with the same settings may have finished meanwhile.
             self.reserved_timeline(source).await?;
             let newest = newest_timeline(self.store).await?.unwrap_or(reserved);

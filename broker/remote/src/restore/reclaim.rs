@@ -67,6 +67,11 @@ pub async fn reclaim(
         Err(NotOwner::Superseded { .. } | NotOwner::LaterBackup { .. }) => {}
         state => return Ok(state?),
     }
+    // The other cluster may have deleted all by which this one recognises its store.
+    let context = &BackupContext {
+        store: context.store.without_identity(),
+        ..context.clone()
+    };
     let (store, image) = (&context.store, context.metadata.image());
     let claim = *image.timeline_claim().ok_or(NotOwner::Unchecked)?;
     if !image.supports(Capability::SignsOfLife) {

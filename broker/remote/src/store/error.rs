@@ -43,6 +43,15 @@ pub enum ErrorKind {
     Invalid,
     /// The same request may succeed later.
     Transient,
+    /// The URL leads to another place than the intended store, perhaps only for a while.
+    WrongStore,
+}
+
+impl ErrorKind {
+    /// Whether the intended store has not answered, so that the error says nothing about the object.
+    pub fn is_outage(self) -> bool {
+        matches!(self, Self::Transient | Self::WrongStore)
+    }
 }
 
 /// A request that has failed.

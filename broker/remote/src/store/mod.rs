@@ -11,6 +11,7 @@
 mod cloud;
 mod directory;
 mod error;
+mod identity;
 #[cfg(test)]
 pub(crate) mod obstacles;
 mod shared;
@@ -36,6 +37,8 @@ use parking_lot::Mutex;
 use self::cloud::CloudStore;
 use self::directory::DirectoryStore;
 pub use self::error::{ErrorKind, Failure, OpenError, Operation, StoreError};
+pub(crate) use self::identity::Identity;
+use self::identity::Verifier;
 use self::shared::ChunkCache;
 
 /// The most keys that are deleted within one time-out.
@@ -113,6 +116,7 @@ pub struct Store {
     options: StoreOptions,
     stats: Arc<Mutex<[OperationStats; Operation::ALL.len()]>>,
     chunks: Arc<ChunkCache>,
+    verifier: Option<Arc<Verifier>>,
 }
 
 impl Store {
@@ -139,6 +143,7 @@ impl Store {
             options,
             stats: Arc::default(),
             chunks: Arc::default(),
+            verifier: None,
         }
     }
 
@@ -166,8 +171,11 @@ impl Store {
     pub async fn put(&self, key: &str, chunks: Vec<Bytes>) -> Result<(), StoreError> {
         self.check_key(Operation::Put, key)?;
         let bytes = chunks.iter().map(Bytes::len).sum();
-        self.attempt(Operation::Put, key, self.backend.put(key, chunks))
-            .await?;
+        let request = self.attempt(Operation::Put, key, self.backend.put(key, chunks));
+        let ((), is_in_doubt) = self.verified(Operation::Put, key, request).await?;
+        if is_in_doubt && bytes > 0 {
+            self.read_back(key).await?;
+        }
         self.count_bytes(Operation::Put, bytes);
         Ok(())
     }
@@ -175,10 +183,8 @@ impl Store {
     /// Returns a whole object. One of more than `max_bytes` is [`ErrorKind::Invalid`].
     pub async fn get(&self, key: &str, max_bytes: u64) -> Result<Bytes, StoreError> {
         self.check_key(Operation::Get, key)?;
-        let request = || self.backend.get(key, max_bytes);
-        let bytes = self.with_retries(Operation::Get, key, request).await?;
-        self.count_bytes(Operation::Get, bytes.len());
-        Ok(bytes)
+        self.download(key, || self.backend.get(key, max_bytes))
+            .await
     }
 
     /// Returns exactly these bytes of an object. One that ends before is [`ErrorKind::Invalid`]. An
@@ -189,9 +195,7 @@ impl Store {
             return Ok(Bytes::new());
         }
         let request = || self.backend.get_range(key, range.clone());
-        let bytes = self.with_retries(Operation::Get, key, request).await?;
-        self.count_bytes(Operation::Get, bytes.len());
-        Ok(bytes)
+        self.download(key, request).await
     }
 
     /// Returns the first objects below `prefix`, at any depth, in the order of their keys' bytes.
@@ -207,7 +211,8 @@ impl Store {
         }
         let (start_after, limit) = (start_after.unwrap_or_default(), self.options.page_size);
         let request = || self.backend.list(prefix, start_after, limit);
-        self.with_retries(Operation::List, prefix, request).await
+        let request = self.with_retries(Operation::List, prefix, request);
+        Ok(self.verified(Operation::List, prefix, request).await?.0)
     }
 
     /// Returns all objects of [`Self::list_page`], and holds one page at a time. It ends after an
@@ -241,7 +246,8 @@ impl Store {
             self.check_key(Operation::Delete, key)?;
         }
         for batch in keys.chunks(DELETE_BATCH) {
-            self.delete_batch(batch.to_vec()).await?;
+            let request = self.delete_batch(batch.to_vec());
+            self.verified(Operation::Delete, &batch[0], request).await?;
         }
         Ok(())
     }

@@ -190,6 +190,11 @@ impl SimStore {
         self.state().objects.remove(key).is_some()
     }
 
+    /// Exchanges the objects of two stores, as if each one's URL led to the other.
+    pub fn swap_objects(&self, other: &Self) {
+        std::mem::swap(&mut self.state().objects, &mut other.state().objects);
+    }
+
     /// The attempts of all handles.
     pub fn requests(&self, operation: Operation) -> u64 {
         self.state().requests[operation as usize]

@@ -159,6 +159,34 @@ fn the_status_shows_a_failed_request_until_the_store_is_back(node: &Node, store:
     });
 }
 
+#[test]
+fn records_do_not_count_as_uploaded_to_the_empty_directory_of_an_unmounted_volume() {
+    let store = TestStore::directory();
+    let node = Node::start_with(&store.settings_with(&[("chronik.remote.object.bytes", "65536")]));
+    node.create_topic("orders", 1, 1);
+    back_up(&node);
+    let volume = store.path().with_extension("away");
+    std::fs::rename(store.path(), &volume).expect("the directory is ours");
+    std::fs::create_dir(store.path()).expect("the directory is ours");
+    node.produce("orders", &lines(0..100, 1000));
+    let status = wait_for("an upload, or its failure", || {
+        let status = storage_status(&node);
+        (status["health"] != "healthy" || status["remote_bytes"].as_u64() > Some(0))
+            .then_some(status)
+    });
+    std::fs::remove_dir_all(store.path()).expect("the directory is ours");
+    std::fs::rename(&volume, store.path()).expect("the directory is ours");
+    assert_eq!(status["remote_bytes"], 0, "{status}");
+    assert!(status.to_string().contains("mount its volume"), "{status}");
+
+    wait_until("healthy backups", || {
+        storage_status(&node)["health"] == "healthy"
+    });
+    back_up(&node);
+    on_store(&store, &["verify", "latest"]).expect_success();
+    assert!(storage_status(&node)["remote_bytes"].as_u64() > Some(100_000));
+}
+
 /// Returns the keys of the objects, oldest first.
 fn dumps_show_the_objects_of_orders(store: &TestStore, name: &str) -> Vec<String> {
     let backup = dump(store, &format!("backups/{name}"), &["--output", "json"]).json();
