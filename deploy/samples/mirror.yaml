@@ -18,8 +18,7 @@ spec:
       username: mirror
       passwordSecret: { secretName: mirror, password: password }
   topics: { include: [".*"] }
-  groups: { include: [".*"] }
-  acls: true
+  # All groups, the ACLs and min.insync.replicas are copied by default.
   quotas: true
   # When the producers have stopped:
   # promote: { all: true }

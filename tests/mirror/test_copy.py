@@ -134,4 +134,5 @@ def test_check_does_without_the_right_to_describe_the_cluster(started, tmp_path)
         kafka.admin.create_acls([acl])[acl].result()
     chronik = started(Chronik(tmp_path / "chronik", kafka, 1))
 
-    assert "SCRAM users" in chronik.mirror("check", "--topics", ".*")
+    assert "--acls=false" in chronik.mirror("check", "--topics", ".*", succeeds=False)
+    assert "SCRAM users" in chronik.mirror("check", "--topics", ".*", "--acls=false")

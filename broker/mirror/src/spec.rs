@@ -3,6 +3,7 @@
 use chronik_base::security::Principal;
 use chronik_coordinator::name_pattern::NameMatcher;
 use chronik_core::metadata::mirror::{MirrorSpec, NameFilter};
+use chronik_core::metadata::{Capability, Image};
 
 use crate::findings::line;
 use crate::proto;
@@ -21,7 +22,9 @@ pub(crate) fn decode(spec: proto::MirrorSpec) -> Result<MirrorSpec, String> {
         topics: filter(spec.topics),
         groups: filter(spec.groups),
         copies_acls: spec.acls,
+        requires_acls: spec.acls,
         copies_quotas: spec.quotas,
+        copies_min_insync_replicas: spec.min_insync_replicas,
         forwards_produce: spec.forward_produce,
         replication_factor: replication_factor
             .map_err(|_| "the replication factor is too large")?,
@@ -42,6 +45,19 @@ pub(crate) fn decode(spec: proto::MirrorSpec) -> Result<MirrorSpec, String> {
     Ok(spec)
 }
 
+/// The spec as the mirror of this name gets it: without what the cluster's version lacks. A mirror that
+/// has copied ACLs without requiring them goes on like that.
+pub(crate) fn effective(mut spec: MirrorSpec, image: &Image, name: &str) -> MirrorSpec {
+    let running = image.mirror(name).filter(|it| it.is_active());
+    if let Some(running) = running.filter(|it| it.spec.copies_acls) {
+        spec.requires_acls &= running.spec.requires_acls;
+    }
+    if !image.supports(Capability::MirrorProtection) {
+        (spec.requires_acls, spec.copies_min_insync_replicas) = (false, false);
+    }
+    spec
+}
+
 pub(crate) fn encode(spec: &MirrorSpec) -> proto::MirrorSpec {
     let filter = |filter: &NameFilter| proto::NameFilter {
         include: filter.include.clone(),
@@ -52,6 +68,7 @@ pub(crate) fn encode(spec: &MirrorSpec) -> proto::MirrorSpec {
         groups: Some(filter(&spec.groups)),
         acls: spec.copies_acls,
         quotas: spec.copies_quotas,
+        min_insync_replicas: spec.copies_min_insync_replicas,
         forward_produce: spec.forwards_produce,
         replication_factor: spec.replication_factor.map(u32::from),
         skipped_principals: spec.skipped_principals.clone(),
@@ -74,6 +91,7 @@ mod tests {
             topics: filter("a.*"),
             groups: filter("g"),
             acls: true,
+            min_insync_replicas: true,
             replication_factor: Some(3),
             skipped_principals: vec!["User:alice".to_owned()],
             ..Default::default()

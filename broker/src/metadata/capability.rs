@@ -66,6 +66,9 @@ pub enum Capability {
     DefaultReplication,
     /// A topic that is created again or restored begins above the leader epochs that clients may know.
     FirstEpochs,
+    /// A mirror copies `min.insync.replicas`, holds back topics whose ACLs would not apply, and fences its
+    /// source at the end of a promotion.
+    MirrorProtection,
 }
 
 impl Capability {
@@ -100,7 +103,9 @@ impl Capability {
             | Self::ReservedSchemaIds
             | Self::SchemaValidation
             | Self::TopicRules => ClusterVersion::SELF_HEALING,
-            Self::DefaultReplication | Self::FirstEpochs => ClusterVersion::SAFE_DEFAULTS,
+            Self::DefaultReplication | Self::FirstEpochs | Self::MirrorProtection => {
+                ClusterVersion::SAFE_DEFAULTS
+            }
         }
     }
 }

@@ -365,6 +365,7 @@ impl Command {
     pub fn since(&self) -> ClusterVersion {
         match self {
             Self::UnderLease { command, .. } => command.since(),
+            Self::Mirror(command) if command.needs_protection() => ClusterVersion::SAFE_DEFAULTS,
             Self::RecordBackupCheck(_)
             | Self::AllocateProducerIds { skipped: 1.., .. }
             | Self::Restore(_)

@@ -68,13 +68,21 @@ pub struct ChronikMirrorSpec {
     /// The topics to copy. Those that are no longer included are paused.
     pub topics: NamePatterns,
 
-    /// The groups whose offsets are copied. Defaults to none.
+    /// The groups whose offsets are copied. Defaults to all, or to none for a mirror that an operator up
+    /// to 0.4 has begun.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub groups: Option<NamePatterns>,
+    pub groups: Option<GroupPatterns>,
 
-    /// Whether ACLs are copied, except those of principals that have a `ChronikUser`.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub acls: bool,
+    /// Whether ACLs are copied, except those of principals that have a `ChronikUser`. Topics with ACLs
+    /// then need a cluster with `authorization`. Defaults to true, or to false for a mirror that an
+    /// operator up to 0.4 has begun.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub acls: Option<bool>,
+
+    /// Whether topics get at least the `min.insync.replicas` that they have at the source. Needs cluster
+    /// version 7. Defaults to true, or to false for a mirror that an operator up to 0.4 has begun.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub min_insync_replicas: Option<bool>,
 
     /// Whether quotas are copied, except those of users that have a `ChronikUser`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -116,6 +124,19 @@ pub struct ChronikMirrorSpec {
 pub struct NamePatterns {
     /// The names to copy. `.*` matches all.
     #[schemars(length(min = 1, max = 100), inner(length(min = 1, max = 1024)))]
+    pub include: Vec<String>,
+    /// The exceptions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 100), inner(length(min = 1, max = 1024)))]
+    pub exclude: Vec<String>,
+}
+
+/// Regular expressions, each of which must match the whole name of a group.
+#[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct GroupPatterns {
+    /// The names to copy. `.*` matches all, and an empty list none.
+    #[schemars(length(max = 100), inner(length(min = 1, max = 1024)))]
     pub include: Vec<String>,
     /// The exceptions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -185,9 +206,10 @@ pub struct MirrorPromote {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 10, max = 3600))]
     pub timeout_seconds: Option<i32>,
-    /// Whether an ACL at the source denies writes to the topics first.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub fence_with_acl: bool,
+    /// Whether an ACL at the source denies writes to the topics first. If unset, it does once the
+    /// producers have stopped, where the source allows that, unless an operator up to 0.4 has begun the mirror.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fence_with_acl: Option<bool>,
     /// Whether the topics may lack older records that the source still has, and promoted groups without
     /// members may lack offsets. Needs cluster version 5.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

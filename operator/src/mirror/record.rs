@@ -28,6 +28,8 @@ pub struct MirrorRecord {
     /// The resource that the other fields are about.
     uid: Option<String>,
     stage: MirrorStage,
+    /// Operators up to 0.4 did not write this, and their mirrors keep the defaults that they began with.
+    has_safe_defaults: bool,
     source_written_at: Option<i64>,
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     adopted: BTreeSet<String>,
@@ -95,6 +97,14 @@ fn left(wanted: &BTreeSet<String>, done: &BTreeSet<String>) -> Option<TopicSelec
     })
 }
 
+/// Earlier operators left out `fenceWithAcl: false`, and another hash would repeat a cancelled promotion.
+fn hash_of(promote: &MirrorPromote) -> String {
+    hash(&json!(MirrorPromote {
+        fence_with_acl: promote.fence_with_acl.filter(|it| *it),
+        ..promote.clone()
+    }))
+}
+
 /// How long a promotion may verify.
 pub fn timeout_seconds(promote: &MirrorPromote) -> i32 {
     promote.timeout_seconds.unwrap_or(DEFAULT_TIMEOUT_SECONDS)
@@ -109,11 +119,12 @@ impl MirrorRecord {
                 ..Self::default()
             };
         }
+        self.has_safe_defaults |= self.stage == MirrorStage::New;
         self.adopted = &self.adopted & &adopted(spec);
         let wanted = &promoted(spec) | &selected(spec.failover.as_ref());
         self.taken_over = &self.taken_over & &wanted;
-        let promote = hash(&json!(spec.promote));
-        self.attempts.take_if(|it| it.of != promote);
+        let promote = spec.promote.as_ref().map(hash_of);
+        self.attempts.take_if(|it| Some(&it.of) != promote.as_ref());
     }
 
     /// Notes what the brokers say. Returns whether a promotion that the operator has begun is complete now.
@@ -136,6 +147,11 @@ impl MirrorRecord {
         }
         let mut promotion = mirror.promotion.iter();
         self.attempts.take().is_some() && promotion.any(|it| it.state() == PromotionState::Promoted)
+    }
+
+    /// Whether a spec that does not say so copies groups, ACLs and the minimum ISR, and fences the source.
+    pub fn has_safe_defaults(&self) -> bool {
+        self.has_safe_defaults
     }
 
     pub fn has_ended(&self) -> bool {
@@ -203,7 +219,7 @@ impl MirrorRecord {
     pub fn began_promotion(&mut self, promote: &MirrorPromote, now: i64) {
         let before = self.attempts.as_ref().map_or(0, |it| it.count);
         self.attempts = Some(PromotionAttempts {
-            of: hash(&json!(promote)),
+            of: hash_of(promote),
             count: before.saturating_add(1),
             at: now,
         });

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chronik_client::units::parse_duration;
-use chronik_mirror::proto::{MirrorSpec, NameFilter, TopicSelection};
+use chronik_mirror::proto::{ImpliedSpec, MirrorSpec, NameFilter, TopicSelection};
 use clap::{ArgGroup, Args};
 
 /// The id of the group of all flags in [`SpecArgs`].
@@ -20,18 +20,23 @@ pub(super) struct SpecArgs {
     /// Leave out the topics that match this; may be repeated
     #[arg(long, value_name = "REGEX")]
     exclude_topics: Option<Vec<String>>,
-    /// Copy the offsets of the groups that match this; may be repeated
+    /// Copy the offsets of the groups that match this; may be repeated; '' copies none (default for a new
+    /// mirror: all)
     #[arg(long, value_name = "REGEX")]
     groups: Option<Vec<String>>,
     /// Leave out the groups that match this; may be repeated
     #[arg(long, value_name = "REGEX")]
     exclude_groups: Option<Vec<String>>,
-    /// Copy the ACLs
+    /// Copy the ACLs (default for a new mirror: true)
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     acls: Option<bool>,
     /// Copy the quotas
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     quotas: Option<bool>,
+    /// Give topics at least the min.insync.replicas that they have at the source (default for a new mirror:
+    /// true)
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    min_insync_replicas: Option<bool>,
     /// Leave the ACLs and quotas of this principal alone, such as User:alice; may be repeated
     #[arg(long, value_name = "PRINCIPAL")]
     skip_principal: Option<Vec<String>>,
@@ -48,6 +53,33 @@ pub(super) struct SpecArgs {
 impl SpecArgs {
     pub(super) fn is_empty(&self) -> bool {
         *self == Self::default()
+    }
+
+    /// The spec of a mirror that is created with these flags, and which of its parts are defaults. If the
+    /// mirror is `running`, those stay as it has them, so that its command can be repeated after an upgrade.
+    pub(super) fn for_new_mirror(self, running: Option<MirrorSpec>) -> (MirrorSpec, ImpliedSpec) {
+        let implied = ImpliedSpec {
+            groups: self.groups.is_none(),
+            acls: self.acls.is_none(),
+        };
+        let (include, acls, min_insync_replicas) = match running {
+            Some(it) => (
+                it.groups.unwrap_or_default().include,
+                it.acls,
+                it.min_insync_replicas,
+            ),
+            None => (vec![".*".to_owned()], true, true),
+        };
+        let defaults = MirrorSpec {
+            groups: Some(NameFilter {
+                include,
+                exclude: Vec::new(),
+            }),
+            acls,
+            min_insync_replicas,
+            ..MirrorSpec::default()
+        };
+        (self.apply_to(defaults), implied)
     }
 
     /// Replaces the parts of a spec that have a flag. An empty value clears a list.
@@ -69,6 +101,7 @@ impl SpecArgs {
             groups: filter(self.groups, self.exclude_groups, spec.groups),
             acls: self.acls.unwrap_or(spec.acls),
             quotas: self.quotas.unwrap_or(spec.quotas),
+            min_insync_replicas: self.min_insync_replicas.unwrap_or(spec.min_insync_replicas),
             forward_produce: self.forward_produce.unwrap_or(spec.forward_produce),
             replication_factor: factor.or(spec.replication_factor),
             skipped_principals: list(self.skip_principal, spec.skipped_principals),
@@ -127,6 +160,36 @@ impl WaitArgs {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_new_mirror_copies_groups_acls_and_the_minimum_isr_and_a_running_one_stays() {
+        let parts = |(spec, implied): (MirrorSpec, ImpliedSpec)| {
+            let groups = spec.groups.unwrap().include.join(" ");
+            (
+                groups,
+                [
+                    spec.acls,
+                    spec.min_insync_replicas,
+                    implied.groups,
+                    implied.acls,
+                ],
+            )
+        };
+        let plain = SpecArgs::default().for_new_mirror(None);
+        assert_eq!(parts(plain), (".*".to_owned(), [true; 4]));
+        let without = SpecArgs {
+            groups: Some(vec![String::new()]),
+            acls: Some(false),
+            min_insync_replicas: Some(false),
+            ..SpecArgs::default()
+        };
+        assert_eq!(
+            parts(without.for_new_mirror(None)),
+            (String::new(), [false; 4])
+        );
+        let repeated = SpecArgs::default().for_new_mirror(Some(MirrorSpec::default()));
+        assert_eq!(parts(repeated), (String::new(), [false, false, true, true]));
+    }
 
     #[test]
     fn only_the_parts_of_a_spec_that_have_a_flag_change() {

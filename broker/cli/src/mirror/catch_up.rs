@@ -98,6 +98,7 @@ impl Goal {
         let request = CheckMirrorRequest {
             name: name.to_owned(),
             spec: None,
+            implied: None,
         };
         match session.client().check_mirror(request).await {
             Ok(response) => {

@@ -1,7 +1,9 @@
 //! `chronik mirror check`: what a mirror would copy, and what it would not.
 
 use chronik_base::io::printable::escape;
-use chronik_mirror::proto::{CheckMirrorRequest, CheckMirrorResponse, MirrorSpec, Severity};
+use chronik_mirror::proto::{
+    CheckMirrorRequest, CheckMirrorResponse, ImpliedSpec, MirrorSpec, Severity,
+};
 use clap::Args;
 use serde::Serialize;
 
@@ -89,8 +91,13 @@ impl Report {
 }
 
 pub(super) async fn run(args: CheckArgs, session: &Session<'_>) -> Result<(), Failure> {
-    let spec = (!args.spec.is_empty()).then(|| args.spec.apply_to(MirrorSpec::default()));
-    check(args.name, spec, session).await
+    if args.spec.is_empty() {
+        return check(args.name, None, ImpliedSpec::default(), session).await;
+    }
+    let (spec, implied) = args
+        .spec
+        .for_new_mirror(session.running_spec(&args.name).await?);
+    check(args.name, Some(spec), implied, session).await
 }
 
 /// Prints what a mirror with this spec would copy, or else the existing one. Fails if something would not
@@ -98,9 +105,14 @@ pub(super) async fn run(args: CheckArgs, session: &Session<'_>) -> Result<(), Fa
 pub(super) async fn check(
     name: String,
     spec: Option<MirrorSpec>,
+    implied: ImpliedSpec,
     session: &Session<'_>,
 ) -> Result<(), Failure> {
-    let request = CheckMirrorRequest { name, spec };
+    let request = CheckMirrorRequest {
+        name,
+        spec,
+        implied: Some(implied),
+    };
     let response = session.client().check_mirror(request).await?.into_inner();
     let findings = response.findings.iter();
     let errors = findings

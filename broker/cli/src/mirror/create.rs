@@ -1,7 +1,7 @@
 //! `chronik mirror create` and `alter`.
 
 use chronik_mirror::proto::{
-    AdoptTopicsRequest, AlterMirrorRequest, CreateMirrorRequest, Mirror, MirrorSpec, MirrorTopic,
+    AdoptTopicsRequest, AlterMirrorRequest, CreateMirrorRequest, ImpliedSpec, Mirror, MirrorTopic,
     TopicSelection, TopicState,
 };
 use clap::Args;
@@ -47,14 +47,16 @@ pub(super) struct AlterArgs {
 }
 
 pub(super) async fn run(args: CreateArgs, session: &mut Session<'_>) -> Result<(), Failure> {
-    let (name, spec) = (args.name, Some(args.spec.apply_to(MirrorSpec::default())));
+    let name = args.name;
+    let (spec, implied) = args.spec.for_new_mirror(session.running_spec(&name).await?);
     if args.dry_run {
-        return check::check(name, spec, session).await;
+        return check::check(name, Some(spec), implied, session).await;
     }
     let request = CreateMirrorRequest {
         operator_epoch: None,
         name: name.clone(),
-        spec,
+        spec: Some(spec),
+        implied: Some(implied),
     };
     let response = send_command(session.client().create_mirror(request)).await?;
     let outcome = if response.created {
@@ -144,8 +146,9 @@ pub(super) async fn alter(args: AlterArgs, session: &Session<'_>) -> Result<(), 
     let old = session.describe(&name).await?.spec.unwrap_or_default();
     let new = args.spec.apply_to(old.clone());
     if args.dry_run {
-        return check::check(name, Some(new), session).await;
+        return check::check(name, Some(new), ImpliedSpec::default(), session).await;
     }
+    let asks_for_minimum = new.min_insync_replicas && !old.min_insync_replicas;
     let outcome = if new == old { "unchanged" } else { "changed" };
     let request = AlterMirrorRequest {
         operator_epoch: None,
@@ -153,6 +156,13 @@ pub(super) async fn alter(args: AlterArgs, session: &Session<'_>) -> Result<(), 
         spec: Some(new),
     };
     send_command(session.client().alter_mirror(request)).await?;
+    if asks_for_minimum
+        && (session.running_spec(&name).await?).is_some_and(|it| !it.min_insync_replicas)
+    {
+        return Err(Failure::Failed(
+            "--min-insync-replicas needs cluster version 7, and any other change was made without it; see: chronik cluster upgrade".to_owned(),
+        ));
+    }
     let result = ActionResult::new(outcome, "mirror", name);
     session.stdout().print_results(&[result])
 }

@@ -30,8 +30,8 @@ use super::args::GlobalArgs;
 Each node reads the source's address and credentials from NAME.properties in chronik.mirror.config.dir.
 
 A migration:
-  chronik mirror check old --topics '.*' --groups '.*' --acls --quotas
-  chronik mirror create old --topics '.*' --groups '.*' --acls --quotas --wait
+  chronik mirror check old --topics '.*' --quotas
+  chronik mirror create old --topics '.*' --quotas --wait
   chronik mirror promote old --all")]
 pub(super) struct MirrorArgs {
     #[command(flatten)]
@@ -57,12 +57,10 @@ impl MirrorArgs {
 enum MirrorCommand {
     /// Read the source, and list what a mirror would copy and what it would not; changes nothing; exit
     /// code 1 if something would not move
-    #[command(after_help = "Example: chronik mirror check old --topics '.*' --groups '.*' --acls")]
+    #[command(after_help = "Example: chronik mirror check old --topics '.*'")]
     Check(check::CheckArgs),
     /// Begin to copy topics, group offsets, ACLs and quotas from another cluster
-    #[command(
-        after_help = "Example: chronik mirror create old --topics 'orders|payments' --groups '.*' --wait"
-    )]
+    #[command(after_help = "Example: chronik mirror create old --topics 'orders|payments' --wait")]
     Create(create::CreateArgs),
     /// Change what a mirror copies; what is not given stays, and topics that it no longer includes are
     /// paused
@@ -153,6 +151,8 @@ mod tests {
             ("check m", true),
             ("alter m", false),
             ("alter m --acls=false", true),
+            ("alter m --min-insync-replicas=false", true),
+            ("promote m --all --fence none", true),
             ("pause m", true),
             ("promote m", false),
             ("promote m --all --topic t", false),

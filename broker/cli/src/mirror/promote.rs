@@ -49,9 +49,9 @@ pub(super) struct PromoteArgs {
     /// How long to wait for the source's writers to stop, and for the last records
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = parse_timeout)]
     timeout: Duration,
-    /// Stop the writers at the source first
-    #[arg(long, value_name = "HOW", value_enum)]
-    fence: Option<FenceKind>,
+    /// How to stop writes at the source. Producers there get an error, and super users go on
+    #[arg(long, value_name = "HOW", value_enum, default_value = "auto")]
+    fence: FenceKind,
     /// Also promote topics that lack older records which the source still has, and although promoted groups
     /// without members lack offsets
     #[arg(long)]
@@ -64,8 +64,12 @@ pub(super) struct PromoteArgs {
 /// The values of `--fence`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum FenceKind {
-    /// With an ACL that denies Write; producers get an error, and super users go on
+    /// With an ACL that denies Write, once the writers have stopped, and only where the source allows it
+    Auto,
+    /// With that ACL at once, which stops running writers; refuses topics that can't be fenced
     Acl,
+    /// Change nothing at the source
+    None,
 }
 
 #[derive(Debug, Args)]
@@ -142,7 +146,8 @@ pub(super) async fn run(args: PromoteArgs, session: &Session<'_>) -> Result<(), 
         name: name.clone(),
         topics: Some(args.topics.selection()),
         timeout_ms: u64::try_from(args.timeout.as_millis()).unwrap_or(u64::MAX),
-        fence_with_acl: args.fence == Some(FenceKind::Acl),
+        fence_with_acl: args.fence == FenceKind::Acl,
+        fence_at_end: args.fence == FenceKind::Auto,
         dry_run: args.dry_run,
         accept_loss: args.accept_loss,
     };

@@ -55,6 +55,7 @@ pub(super) fn phase_name(phase: MirrorPhase) -> &'static str {
 }
 
 #[derive(Debug, Serialize)]
+#[expect(clippy::struct_excessive_bools, reason = "they are switches")]
 pub(super) struct SpecRow {
     pub(super) topics: Vec<String>,
     pub(super) exclude_topics: Vec<String>,
@@ -62,6 +63,7 @@ pub(super) struct SpecRow {
     pub(super) exclude_groups: Vec<String>,
     pub(super) acls: bool,
     pub(super) quotas: bool,
+    pub(super) min_insync_replicas: bool,
     pub(super) skipped_principals: Vec<String>,
     pub(super) forward_produce: bool,
     pub(super) replication_factor: Option<u32>,
@@ -78,6 +80,7 @@ impl From<proto::MirrorSpec> for SpecRow {
             exclude_groups: groups.exclude,
             acls: it.acls,
             quotas: it.quotas,
+            min_insync_replicas: it.min_insync_replicas,
             skipped_principals: it.skipped_principals,
             forward_produce: it.forward_produce,
             replication_factor: it.replication_factor,

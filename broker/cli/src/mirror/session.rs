@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chronik_client::NetworkClient;
-use chronik_mirror::proto::{DescribeMirrorsRequest, DescribeMirrorsResponse, Mirror};
+use chronik_mirror::proto::{
+    DescribeMirrorsRequest, DescribeMirrorsResponse, Mirror, MirrorPhase, MirrorSpec,
+};
 use tonic::{Code, Status};
 
 use crate::admin_service::{
@@ -66,6 +68,18 @@ impl<'a> Session<'a> {
     /// Describes a mirror. Of its partitions, only those with a problem are listed.
     pub(super) async fn describe(&self, name: &str) -> Result<Mirror, Failure> {
         self.describe_with(request_for(name)).await
+    }
+
+    /// The spec of a mirror, if it is running or paused.
+    pub(super) async fn running_spec(&self, name: &str) -> Result<Option<MirrorSpec>, Failure> {
+        let mirrors = match self.client().describe_mirrors(request_for(name)).await {
+            Err(status) if status.code() == Code::NotFound => return Ok(None),
+            described => described?.into_inner().mirrors,
+        };
+        let is_running = |it: &Mirror| {
+            it.name == name && matches!(it.phase(), MirrorPhase::Running | MirrorPhase::Paused)
+        };
+        Ok(mirrors.into_iter().find(is_running).and_then(|it| it.spec))
     }
 
     pub(super) async fn describe_with(

@@ -14,13 +14,14 @@ use chronik_core::metadata::{Capability, Image};
 
 use crate::controller::SyncError;
 use crate::controller::promotion::{known_obstacles, producer_note};
+use crate::controller::protection::NewMirror;
 use crate::controller::replicas::fewer_replicas;
 use crate::controller::security_sync::plan_security;
 use crate::controller::topic_sync::plan_new_topics;
 use crate::controller::topics::{includes, original, other_ids, read_only_topics};
 use crate::findings::{error, note, ranked, warning};
 use crate::nodes::Nodes;
-use crate::proto::{CheckMirrorResponse, Finding};
+use crate::proto::{CheckMirrorResponse, Finding, ImpliedSpec};
 use crate::source_admin::{SourceAdmin, SourceCluster};
 
 pub(crate) struct Check<'a> {
@@ -29,6 +30,7 @@ pub(crate) struct Check<'a> {
     pub(crate) image: &'a Image,
     pub(crate) name: &'a str,
     pub(crate) spec: &'a MirrorSpec,
+    pub(crate) implied: ImpliedSpec,
 }
 
 /// The warning about patterns that match no topic. `matcher` is that of the spec's topics.
@@ -67,6 +69,16 @@ impl Check<'_> {
             &source,
             included,
         ));
+        if !self.existing().is_some_and(Mirror::is_active) {
+            let mirror = NewMirror {
+                image: self.image,
+                has_authorizer: context.settings.config().authorizer.is_some(),
+                spec: self.spec,
+                implied: self.implied,
+                source: &source,
+            };
+            findings.extend(Box::pin(mirror.findings(self.source_admin)).await?);
+        }
         let (cluster, (security, _), (groups, group_findings), clients, (topics, record_findings)) = tokio::join!(
             biased;
             Box::pin(self.this_cluster()),

@@ -173,6 +173,7 @@ mod tests {
             deadline_ms: 0,
             ends_mirror: true,
             fences_with_acl: false,
+            fences_at_end: false,
             accepts_loss: false,
         });
         let image = node.plane.image();

@@ -5,7 +5,7 @@
 //! | --- | --- | --- |
 //! | topics, partitions, leader epochs | `topics`, `replicas`, `deletions` | `topic_sync` |
 //! | settings | `settings` | `topic_sync` |
-//! | ACLs and quotas | `security` | `security_sync` |
+//! | ACLs and quotas | `security` | `security_sync`, `protection` |
 //! | promotions | `promotion::verifier` | `promotion`, `acl_fence` |
 //!
 //! `log_starts` finds records that a copy lacks, with `retention`, and `lacking_records` keeps looking for
@@ -17,6 +17,7 @@ mod lacking_records;
 mod late_writes;
 pub(crate) mod log_starts;
 pub(crate) mod promotion;
+pub(crate) mod protection;
 pub(crate) mod replicas;
 mod report;
 pub(crate) mod retention;

@@ -194,7 +194,7 @@ impl SecurityPlan {
     }
 }
 
-fn is_skipped(spec: &MirrorSpec, principal: &Principal) -> bool {
+pub(super) fn is_skipped(spec: &MirrorSpec, principal: &Principal) -> bool {
     spec.skipped_principals
         .iter()
         .any(|it| it == principal.as_str())

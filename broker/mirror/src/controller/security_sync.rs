@@ -24,20 +24,20 @@ pub(crate) async fn plan_security(
 ) -> (SecurityPlan, Option<ClientError>) {
     let (mut plan, mut failure) = (SecurityPlan::default(), None);
     if spec.copies_acls {
-        if context.settings.config().authorizer.is_none() {
-            let message = "this cluster has no authorizer, so the copied ACLs have no effect and every client may do everything; set authorizer.class.name";
-            plan.findings.push(warning("ACLs", message));
-        }
+        let has_authorizer = context.settings.config().authorizer.is_some();
         let listing = Box::pin(list_acls(source_admin.client()));
         match source_admin.in_time("DescribeAcls", listing).await {
             Ok(acls) => {
                 plan.follow_acls(&context.metadata.image(), spec, mirror, acls);
+                if !has_authorizer && plan.included_acls > 0 {
+                    let message = "this cluster has no authorizer, so the copied ACLs have no effect and every client may do everything; set authorizer.class.name";
+                    plan.findings.push(warning("ACLs", message));
+                }
             }
             Err(why) if why.is(ErrorCode::SecurityDisabled) => {
-                plan.findings.push(warning(
-                    "ACLs",
-                    "none are copied, because the source has no authorizer",
-                ));
+                let message = "none are copied, because the source has no authorizer; this cluster has one, so allow the clients here with: chronik acl add";
+                plan.findings
+                    .extend(has_authorizer.then(|| warning("ACLs", message)));
             }
             Err(why) => {
                 plan.findings.push(error(

@@ -16,6 +16,7 @@ use crate::findings::{error, some_of, warning};
 use crate::proto::Finding;
 use crate::source_admin::{MIRROR_NAME, Origin, SourceSettings};
 
+const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 /// Kafka 3.6 has replaced this setting by the other two.
 const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
 const TIMESTAMP_LIMITS: [&str; 2] = [
@@ -146,6 +147,41 @@ pub(crate) fn wanted(
     Ok(wanted)
 }
 
+/// Gives a topic with the settings `wanted` at least the source's `min.insync.replicas`. A value that the
+/// topic has here is never lowered, and this cluster's default only for one that is set on the source's
+/// topic, and that the rules for topics allow.
+pub(crate) fn copy_minimum(
+    layers: &ConfigLayers,
+    source: &SourceSettings,
+    wanted: &mut ConfigOverrides,
+) {
+    let number = |text: &String| text.trim().parse::<i32>().ok();
+    let Some((there, origin)) = source.get(MIN_INSYNC_REPLICAS) else {
+        return;
+    };
+    let least = match wanted.get(MIN_INSYNC_REPLICAS).and_then(number) {
+        Some(own) => own,
+        None if *origin == Origin::Topic => {
+            let rule = layers
+                .broker_config()
+                .chronik_topic_rules_min_insync_replicas;
+            rule.unwrap_or(1)
+        }
+        None => {
+            let default =
+                topic_definition(MIN_INSYNC_REPLICAS).and_then(|it| layers.topic_default(it));
+            // Without a setting, the default is at most 2.
+            default
+                .and_then(|it| number(&it.to_string()))
+                .unwrap_or(0)
+                .max(2)
+        }
+    };
+    if let Some(there) = number(there).filter(|it| *it >= least) {
+        wanted.insert(MIN_INSYNC_REPLICAS.to_owned(), there.to_string());
+    }
+}
+
 pub(crate) fn changes(current: &ConfigOverrides, wanted: ConfigOverrides) -> Vec<ConfigChange> {
     let removed = current.keys().filter(|name| !wanted.contains_key(*name));
     let mut changes: Vec<ConfigChange> = removed.map(|name| (name.clone(), None)).collect();
@@ -206,6 +242,34 @@ mod tests {
             ("retention.ms", "-1"),
         ];
         assert_eq!((wanted, findings), (overrides(&expected), vec![]));
+    }
+
+    #[test]
+    fn mirror_rule_13_the_minimum_isr_is_copied_but_a_default_of_the_source_lowers_none() {
+        let default_3 = Some((MIN_INSYNC_REPLICAS, "3"));
+        let rule_2 = Some(("chronik.topic.rules.min.insync.replicas", "2"));
+        // This cluster's setting, the topic's value here, the source's, and the result.
+        for (setting, own, there, expected) in [
+            (None, None, ("1", Origin::Default), None),
+            (None, None, ("1", Origin::Broker), None),
+            (None, None, ("1", Origin::Topic), Some("1")),
+            (None, None, ("2", Origin::Default), Some("2")),
+            (None, None, ("2", Origin::Broker), Some("2")),
+            (None, Some("2"), ("3", Origin::Broker), Some("3")),
+            (None, Some("3"), ("2", Origin::Topic), Some("3")),
+            (default_3, None, ("2", Origin::Broker), None),
+            (default_3, None, ("2", Origin::Topic), Some("2")),
+            (rule_2, None, ("1", Origin::Topic), None),
+        ] {
+            let settings = overrides(setting.as_slice());
+            let layers =
+                ConfigLayers::from_static(&chronik_config::load(None, [], settings).unwrap());
+            let source = [(MIN_INSYNC_REPLICAS.into(), (there.0.into(), there.1))];
+            let mut wanted = overrides(own.map(|it| (MIN_INSYNC_REPLICAS, it)).as_slice());
+            copy_minimum(&layers, &source.into(), &mut wanted);
+            let found = wanted.get(MIN_INSYNC_REPLICAS).map(String::as_str);
+            assert_eq!(found, expected, "{setting:?} {own:?} {there:?}");
+        }
     }
 
     #[test]

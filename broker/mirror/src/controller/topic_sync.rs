@@ -12,6 +12,7 @@ use futures::future::join_all;
 use tokio::time::Instant;
 
 use super::deletions::{MissingTopics, fate};
+use super::protection::unprotected_topics;
 use super::replicas::fewer_replicas;
 use super::report::SyncTask;
 use super::retention::Retention;
@@ -22,8 +23,8 @@ use super::topics::{
 };
 use super::worker::{SyncError, Worker};
 use crate::MirrorContext;
-use crate::findings::{error, explained, line};
-use crate::proto::Finding;
+use crate::findings::{error, explained, line, topic_not_copied};
+use crate::proto::{Finding, Severity};
 use crate::source_admin::{SourceAdmin, SourceCluster};
 
 const TOPICS_PER_COMMAND: usize = 500;
@@ -41,7 +42,7 @@ pub(crate) async fn plan_new_topics(
     let matcher = NameMatcher::new(&spec.topics)?;
     let missing = missing_topics(&context.metadata.image(), mirror, &matcher, source);
     let described = source_admin.settings(&missing).await?;
-    let planner = Planner {
+    let mut plan = Planner {
         image: &context.metadata.image(),
         settings: &context.settings,
         full_disks: &context.metadata.full_disks(),
@@ -49,8 +50,16 @@ pub(crate) async fn plan_new_topics(
         mirror,
         spec,
         source,
-    };
-    Ok(planner.new_topics(&described))
+    }
+    .new_topics(&described);
+    let names: Vec<&str> = plan.topics.iter().map(|it| &*it.topic.name).collect();
+    let unprotected = unprotected_topics(context, source_admin, spec, &names).await;
+    plan.topics
+        .retain(|it| !unprotected.contains_key(&it.topic.name));
+    let not_copied = |(name, why): (String, String)| topic_not_copied(Severity::Error, &name, why);
+    plan.findings
+        .extend(unprotected.into_iter().map(not_copied));
+    Ok(plan)
 }
 
 /// What one round leaves for the next.
@@ -117,6 +126,11 @@ impl Worker {
         let plan =
             plan_new_topics(context, &source_admin, &self.name, &mirror.spec, &source).await?;
         let mut findings = plan.findings;
+        if mirror.spec.requires_acls && !plan.topics.is_empty() {
+            // A topic without ACLs may be open to everyone. The report has the reason of a failure, which
+            // may concern only the quotas.
+            drop(Box::pin(self.sync_security(mirror)).await);
+        }
         for topics in in_commands(plan.topics) {
             let count = topics.len();
             if let Err(failure) = self.change(MirrorChange::CreateTopics(topics)).await {
@@ -237,6 +251,8 @@ impl Worker {
         let layers = self.context().settings.layers(&image);
         let (mut changes, mut findings) = (Vec::new(), Vec::new());
         let mut skipped = SkippedSettings::default();
+        let copies_minimum =
+            (self.mirror_in(&image)).is_some_and(|it| it.spec.copies_min_insync_replicas);
         for &(topic, state) in topics {
             let is_copied =
                 image.is_mirror_topic(topic.id) && original(&source, topic, state).is_some();
@@ -245,8 +261,11 @@ impl Worker {
             };
             let current = overrides(&image, topic);
             let wanted = described.as_ref().map_err(explained).and_then(|it| {
-                let wanted = settings::wanted(&layers, &topic.name, &current, it, &mut skipped)
+                let mut wanted = settings::wanted(&layers, &topic.name, &current, it, &mut skipped)
                     .map_err(line)?;
+                if copies_minimum {
+                    settings::copy_minimum(&layers, it, &mut wanted);
+                }
                 let rules = self.context().settings.topic_rules(&image, &topic.name);
                 rules.check_settings(&current, &wanted).map_err(line)?;
                 Ok(wanted)

@@ -165,7 +165,12 @@ impl Planner<'_> {
                     let none = ConfigOverrides::new();
                     settings::wanted(&layers, name, &none, settings, &mut skipped)
                         .map_err(|why| not_copied(name, why))
-                        .and_then(|configs| self.new_topic(name, original, configs))
+                        .and_then(|mut configs| {
+                            if self.spec.copies_min_insync_replicas {
+                                settings::copy_minimum(&layers, settings, &mut configs);
+                            }
+                            self.new_topic(name, original, configs)
+                        })
                 }
             };
             match planned {

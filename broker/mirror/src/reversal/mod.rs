@@ -209,6 +209,7 @@ impl<T: Transport, U: Transport> Steps<'_, T, U> {
         let request = proto::CheckMirrorRequest {
             name: name.clone(),
             spec: Some(spec.clone()),
+            implied: None,
         };
         let checked = self
             .source
@@ -393,6 +394,7 @@ impl<T: Transport, U: Transport> Steps<'_, T, U> {
             operator_epoch,
             name: name.clone(),
             spec: spec.clone(),
+            implied: None,
         };
         match self
             .source

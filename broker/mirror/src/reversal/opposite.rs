@@ -36,6 +36,7 @@ pub(super) fn spec(
     } else {
         MirrorSpec {
             forward_produce: forward.forward_produce,
+            min_insync_replicas: forward.min_insync_replicas,
             ..MirrorSpec::default()
         }
     };

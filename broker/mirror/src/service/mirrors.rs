@@ -6,17 +6,19 @@ use chronik_core::metadata::mirror::{
     MirrorChange, MirrorCommand, MirrorPhase, MirrorSpec, MirrorState, check_mirror_name,
     random_first_producer_id,
 };
-use chronik_core::metadata::{Command, Image};
+use chronik_core::metadata::{Capability, Command, Image};
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
 use super::{MirrorService, ids_of, names_of};
 use crate::check::{Check, no_topic_matches};
 use crate::controller::SyncError;
+use crate::controller::protection::NewMirror;
 use crate::controller::replicas::fewer_replicas;
 use crate::controller::topics::{includes, read_only_topics};
 use crate::description::unknown_mirror;
-use crate::findings::{line, stale_metadata, warning};
+use crate::findings::{line, some_joined, stale_metadata, warning};
+use crate::proto::Severity;
 use crate::source_admin::SourceAdmin;
 use crate::{proto, spec};
 
@@ -55,7 +57,7 @@ impl MirrorService {
         let attempt = format!("check mirror {name}");
         let image = self.proposer.latest_image(&attempt, None).await?;
         let spec = match request.spec {
-            Some(spec) => checked(Some(spec)).await?,
+            Some(spec) => spec::effective(checked(Some(spec)).await?, &image, name),
             None => image
                 .mirror(name)
                 .ok_or_else(|| unknown_mirror(name))?
@@ -70,6 +72,7 @@ impl MirrorService {
                 image: &image,
                 name,
                 spec: &spec,
+                implied: request.implied.unwrap_or_default(),
             };
             Box::pin(check.run()).await
         };
@@ -89,6 +92,8 @@ impl MirrorService {
         let spec = checked(request.spec).await?;
         let attempt = format!("create mirror {name}");
         let image = self.proposer.latest_image(&attempt, operator_epoch).await?;
+        let asks_for_minimum = spec.copies_min_insync_replicas;
+        let spec = spec::effective(spec, &image, &name);
         if let Some(mirror) = image.mirror(&name).filter(|it| it.is_active()) {
             if mirror.spec != spec {
                 return Err(Status::already_exists(format!(
@@ -107,9 +112,23 @@ impl MirrorService {
             .await
             .map_err(|why| unreadable(&attempt, why))?;
         let source_cluster_id = source_admin.source().cluster_id().to_owned();
-        let finding = self.check_topics(&source_admin, &image, &spec).await;
-        let unchecked = |why| Some(warning("replicas", format!("they are not checked: {why}")));
-        let findings = Vec::from_iter(finding.unwrap_or_else(unchecked));
+        let implied = request.implied.unwrap_or_default();
+        let findings = Box::pin(self.check_new(&source_admin, &image, &spec, implied)).await;
+        let mut findings = findings.map_err(|why| unreadable(&attempt, why))?;
+        let errors = findings
+            .iter()
+            .filter(|it| it.severity() == Severity::Error);
+        let errors = some_joined(errors.map(|it| &it.message), "; also, ");
+        if !errors.is_empty() {
+            return Err(Status::failed_precondition(format!("{attempt}: {errors}")));
+        }
+        if asks_for_minimum && !spec.copies_min_insync_replicas {
+            let message = format!(
+                "copying it needs cluster version {}; after the upgrade, run: chronik mirror alter {name} --min-insync-replicas",
+                Capability::MirrorProtection.since()
+            );
+            findings.push(warning("min.insync.replicas", message));
+        }
         let command = MirrorCommand::Create {
             name: name.clone(),
             source_cluster_id: source_cluster_id.clone(),
@@ -128,27 +147,31 @@ impl MirrorService {
         })
     }
 
-    /// Whether the spec includes no topic, or gives some fewer replicas than they have.
-    async fn check_topics(
+    /// The errors refuse a new mirror. The warnings say that it includes no topic, gives some fewer replicas
+    /// than they have, or may miss groups.
+    async fn check_new(
         &self,
         source_admin: &SourceAdmin,
         image: &Image,
         spec: &MirrorSpec,
-    ) -> Result<Option<proto::Finding>, SyncError> {
+        implied: proto::ImpliedSpec,
+    ) -> Result<Vec<proto::Finding>, SyncError> {
         let matcher = NameMatcher::new(&spec.topics)?;
         let source = source_admin.cluster(None).await?;
-        if let Some(finding) = no_topic_matches(spec, &matcher, &source) {
-            return Ok(Some(finding));
-        }
+        let settings = &self.context().settings;
+        let mirror = NewMirror {
+            image,
+            has_authorizer: settings.config().authorizer.is_some(),
+            spec,
+            implied,
+            source: &source,
+        };
+        let mut findings = mirror.findings(source_admin).await?;
+        findings.extend(no_topic_matches(spec, &matcher, &source));
         let included = (source.topics.iter()).filter(|(name, it)| includes(&matcher, name, it));
         let names = included.map(|(name, _)| name.as_str());
-        Ok(fewer_replicas(
-            image,
-            &self.context().settings,
-            spec,
-            &source,
-            names,
-        ))
+        findings.extend(fewer_replicas(image, settings, spec, &source, names));
+        Ok(findings)
     }
 
     pub(super) async fn alter(&self, request: proto::AlterMirrorRequest) -> Result<(), Status> {
@@ -157,6 +180,7 @@ impl MirrorService {
             .begin("alter", &request.name, request.operator_epoch)
             .await?;
         current.check_active()?;
+        let spec = spec::effective(spec, &current.image, &request.name);
         if spec != current.mirror.spec {
             if current.mirror.running_promotion().is_some() {
                 return Err(current.refused("a promotion is running; wait for its end"));

@@ -10,12 +10,13 @@ use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
 
 use super::{MirrorRequest, MirrorService, ids_of, names_of, selection};
+use crate::controller::acl_fence::{FinalFence, local_fences};
 use crate::controller::promotion::{
     Gaps, Obstacle, PromotionCheck, known_obstacles, listed, producer_note,
 };
 use crate::controller::retention::Retention;
 use crate::controller::topics::read_only_topics;
-use crate::controller::{acl_fence, connect};
+use crate::controller::{SyncError, acl_fence, connect};
 use crate::findings::{OBSTACLE_SEPARATOR, line, some_joined, some_of};
 use crate::{description, proto};
 
@@ -30,6 +31,24 @@ impl MirrorRequest<'_> {
         let mut topics = read_only_topics(&self.image, &self.mirror.name);
         topics.retain(|(_, it)| it.state == MirrorState::Stopping);
         topics
+    }
+}
+
+/// The result of a dry run.
+fn preview(gaps: Gaps) -> proto::Promotion {
+    let Gaps {
+        mut obstacles,
+        notes,
+    } = gaps;
+    obstacles.sort();
+    obstacles.dedup();
+    let lasting = obstacles.partition_point(Obstacle::outlasts_fence);
+    proto::Promotion {
+        state: proto::PromotionState::Verifying.into(),
+        obstacles: listed(&obstacles),
+        lasting_obstacles: listed(&obstacles[..lasting]),
+        notes,
+        ..Default::default()
     }
 }
 
@@ -70,9 +89,13 @@ impl MirrorService {
                 Capability::MirrorLosses.since()
             )));
         }
+        let wants_final_fence = request.fence_at_end && !request.fence_with_acl;
+        let fences_at_end =
+            wants_final_fence && current.image.supports(Capability::MirrorProtection);
         if let Some(running) = mirror.running_promotion().filter(|_| !request.dry_run) {
             let is_repeated = running.ends_mirror == selection.all
                 && running.fences_with_acl == request.fence_with_acl
+                && running.fences_at_end == fences_at_end
                 && running.accepts_loss == request.accept_loss
                 && (selection.all || ids_of(&topics) == ids_of(&current.stopping_topics()));
             if is_repeated {
@@ -97,20 +120,15 @@ impl MirrorService {
             );
         }
         if request.dry_run {
-            let gaps = self
+            let mut gaps = self
                 .present_gaps(&current, &topics, selection.all, request.accept_loss)
                 .await;
-            obstacles.extend(gaps.obstacles);
-            obstacles.sort();
-            obstacles.dedup();
-            let lasting = obstacles.partition_point(Obstacle::outlasts_fence);
-            return Ok(respond(Some(proto::Promotion {
-                state: proto::PromotionState::Verifying.into(),
-                obstacles: listed(&obstacles),
-                lasting_obstacles: listed(&obstacles[..lasting]),
-                notes: gaps.notes,
-                ..Default::default()
-            })));
+            gaps.obstacles.extend(obstacles);
+            if wants_final_fence {
+                gaps.notes
+                    .extend(Box::pin(self.unfenced(&current, &topics)).await);
+            }
+            return Ok(respond(Some(preview(gaps))));
         }
         if !obstacles.is_empty() {
             return Err(
@@ -123,6 +141,7 @@ impl MirrorService {
                 deadline_ms: self.context().clock.wall_ms() + timeout.as_millis() as i64,
                 ends_mirror: selection.all,
                 fences_with_acl: request.fence_with_acl,
+                fences_at_end,
                 accepts_loss: request.accept_loss,
             })
             .await?;
@@ -147,6 +166,31 @@ impl MirrorService {
                 acl_fence::objections(&source_admin, &current.mirror, &topics).await
             }
             Err(why) => vec![format!("the source can't be fenced: {why}")],
+        }
+    }
+
+    /// The note about the topics that the fence at the end of a promotion would not cover.
+    async fn unfenced(
+        &self,
+        current: &MirrorRequest<'_>,
+        topics: &[(&Topic, &MirrorTopic)],
+    ) -> Option<String> {
+        let topics: Vec<&Topic> = topics.iter().map(|(it, _)| *it).collect();
+        if !current.image.supports(Capability::MirrorProtection) {
+            let needed = Capability::MirrorProtection.since();
+            let why = format!("before cluster version {needed} only --fence acl fences it");
+            return FinalFence::impossible(&topics, &why).note;
+        }
+        let plan = async {
+            let source_admin =
+                connect(self.context(), &self.nodes().options, &current.mirror).await?;
+            Ok::<_, SyncError>(FinalFence::plan(&source_admin, &current.mirror, &topics).await?)
+        };
+        match plan.await {
+            Ok(fence) => fence.note,
+            Err(why) => Some(line(format!(
+                "it is not known whether the source can be fenced: {why}"
+            ))),
         }
     }
 
@@ -237,6 +281,10 @@ impl MirrorService {
                 .retention_note(&current, &selected, request.dry_run)
                 .into_iter())
             .chain(producer_note(&current.image))
+            .chain(local_fences(
+                &current.image,
+                names.iter().map(String::as_str),
+            ))
             .collect(),
         })
     }

@@ -119,6 +119,7 @@ pub enum MirrorChange {
         deadline_ms: i64,
         ends_mirror: bool,
         fences_with_acl: bool,
+        fences_at_end: bool,
         accepts_loss: bool,
     },
     /// Promotes all `Stopping` topics, or none if one of their leader epochs has changed.
@@ -133,6 +134,8 @@ pub enum MirrorChange {
         promotion: u64,
         obstacles: Vec<String>,
     },
+    /// Notes that the source is about to get the ACLs that fence these topics, if they are `Stopping`.
+    NoteAclFences(Vec<TopicId>),
     /// Notes that the source no longer has the ACLs that fenced these topics, unless they are `Stopping`.
     ForgetAclFences(Vec<TopicId>),
     /// Stops topics in any state. `None` stops all, and ends the mirror.
@@ -140,4 +143,26 @@ pub enum MirrorChange {
         topics: Option<Vec<TopicId>>,
         at_ms: i64,
     },
+}
+
+impl MirrorCommand {
+    /// Whether it needs `Capability::MirrorProtection`.
+    pub(crate) fn needs_protection(&self) -> bool {
+        match self {
+            Self::Create { spec, .. }
+            | Self::Change {
+                change: MirrorChange::SetSpec(spec),
+                ..
+            } => spec.copies_min_insync_replicas || spec.requires_acls,
+            Self::Change { change, .. } => matches!(
+                change,
+                MirrorChange::NoteAclFences(_)
+                    | MirrorChange::BeginPromotion {
+                        fences_at_end: true,
+                        ..
+                    }
+            ),
+            _ => false,
+        }
+    }
 }

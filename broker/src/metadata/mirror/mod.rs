@@ -98,6 +98,10 @@ pub struct Mirror {
 
 /// One attempt to promote the topics that are `Stopping` (rule 21).
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "they are the options of a request"
+)]
 pub struct Promotion {
     /// Grows with each promotion.
     pub id: u64,
@@ -106,6 +110,8 @@ pub struct Promotion {
     pub ends_mirror: bool,
     /// Whether an ACL denies writes at the source, which a refusal has to remove (rule 20).
     pub fences_with_acl: bool,
+    /// Whether such ACLs are created when the source's logs stand still, for the topics that can have one.
+    pub fences_at_end: bool,
     /// Whether the logs may start above the source's (rule 21).
     pub accepts_loss: bool,
     pub state: PromotionState,

@@ -29,11 +29,16 @@ pub struct NameFilter {
 
 /// What a mirror copies.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are switches")]
 pub struct MirrorSpec {
     pub topics: NameFilter,
     pub groups: NameFilter,
     pub copies_acls: bool,
+    /// Whether a topic is neither created nor promoted while its ACLs would not apply here (rule 17).
+    pub requires_acls: bool,
     pub copies_quotas: bool,
+    /// Rule 13.
+    pub copies_min_insync_replicas: bool,
     /// Rule 23.
     pub forwards_produce: bool,
     /// Of new mirror topics. `None` follows the source's topic (rule 13).
@@ -73,7 +78,7 @@ pub fn check_mirror_name(name: &str) -> Result<(), InvalidMirror> {
     is_valid.then_some(()).ok_or(InvalidMirror::Name)
 }
 
-/// Whether a topic setting is not copied from the source, and so can be changed here (rule 13).
+/// Whether a topic setting does not simply follow the source, and so can be changed here (rule 13).
 pub fn is_local_setting(name: &str) -> bool {
     matches!(
         name,

@@ -7,12 +7,12 @@ use super::outcome::Outcome;
 use crate::admin::mirror_proto::{
     AdoptTopicsRequest, AlterMirrorRequest, ChangedTopics, CreateMirrorRequest,
     DeleteMirrorRequest, DescribeMirrorsRequest, FailOverTopicsRequest, FailOverTopicsResponse,
-    Mirror, MirrorSpec, PauseMirrorRequest, PromoteTopicsRequest, Promotion, ResumeMirrorRequest,
-    TopicSelection,
+    ImpliedSpec, Mirror, MirrorSpec, PauseMirrorRequest, PromoteTopicsRequest, Promotion,
+    ResumeMirrorRequest, TopicSelection,
 };
 use crate::admin::root_cause;
 use crate::crd::MirrorPromote;
-use crate::mirror::record::timeout_seconds;
+use crate::mirror::record::{MirrorRecord, timeout_seconds};
 
 const WHAT: &str = "the mirror";
 
@@ -40,11 +40,16 @@ impl MirrorCalls<'_> {
     }
 
     /// The inner error says why the brokers can't use the source.
-    pub(super) async fn create(&self, spec: MirrorSpec) -> Result<Result<(), String>, Outcome> {
+    pub(super) async fn create(
+        &self,
+        spec: MirrorSpec,
+        implied: ImpliedSpec,
+    ) -> Result<Result<(), String>, Outcome> {
         let request = CreateMirrorRequest {
             operator_epoch: Some(self.brokers.epoch()),
             name: self.name.clone(),
             spec: Some(spec),
+            implied: Some(implied),
         };
         let mut client = self.brokers.mirrors_client();
         let is_of_source =
@@ -143,6 +148,7 @@ impl MirrorCalls<'_> {
     pub(super) async fn promote(
         &self,
         promote: &MirrorPromote,
+        record: &MirrorRecord,
         topics: TopicSelection,
         dry_run: bool,
     ) -> Result<Option<Promotion>, Outcome> {
@@ -151,7 +157,8 @@ impl MirrorCalls<'_> {
             name: self.name.clone(),
             topics: Some(topics),
             timeout_ms: u64::from(timeout_seconds(promote).unsigned_abs()) * 1000,
-            fence_with_acl: promote.fence_with_acl,
+            fence_with_acl: promote.fence_with_acl == Some(true),
+            fence_at_end: promote.fence_with_acl.is_none() && record.has_safe_defaults(),
             dry_run,
             accept_loss: promote.accept_loss,
         };

@@ -300,11 +300,21 @@ impl Application<'_> {
         let brokers = self.calls.brokers;
         let users = StoredLedger::<ChronikUser>::read(brokers.context, brokers.name).await?;
         let users = users.entries().keys();
-        Ok(mirror::broker_spec(&self.resource.spec, users))
+        let version = cluster_version(brokers);
+        Ok(mirror::broker_spec(
+            &self.resource.spec,
+            self.record,
+            version,
+            users,
+        ))
     }
 
     async fn create(&mut self) -> Result<(), Outcome> {
-        let created = self.calls.create(self.broker_spec().await?).await?;
+        let implied = mirror::implied_spec(&self.resource.spec);
+        let created = self
+            .calls
+            .create(self.broker_spec().await?, implied)
+            .await?;
         created.map_err(|why| unusable_source(&why, self.record.is_delivering(self.now)))?;
         self.drift.changed.push("its deletion");
         self.report(EventType::Normal, "Created", "The mirror has begun.")
@@ -382,14 +392,19 @@ impl Application<'_> {
         match self.record.promotion_timing(promote, mirror, self.now) {
             PromotionTiming::Now => {}
             PromotionTiming::IfUnobstructed => {
-                let tried = self.calls.promote(promote, topics.clone(), true).await?;
+                let tried = self
+                    .calls
+                    .promote(promote, self.record, topics.clone(), true)
+                    .await?;
                 if tried.is_some_and(|it| !it.obstacles.is_empty()) {
                     return Ok(());
                 }
             }
             PromotionTiming::Later => return Ok(()),
         }
-        self.calls.promote(promote, topics, false).await?;
+        self.calls
+            .promote(promote, self.record, topics, false)
+            .await?;
         self.record.began_promotion(promote, self.now);
         let note = "The promotion of the topics in spec.promote has begun.";
         self.report(EventType::Normal, "Promoting", note).await;

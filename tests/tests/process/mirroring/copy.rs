@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::site::Site;
 
-const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+pub(super) const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 const PASSWORDS: [&str; 2] = ["first-Zq7xK2", "second-Vb4nW9"];
 const SPEC: &str = "--topics .* --exclude-topics private --groups .* --acls --quotas";
 /// What `docs/operate/mirroring.md` says that the mirror's user needs.

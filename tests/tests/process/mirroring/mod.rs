@@ -5,6 +5,7 @@ mod failover;
 mod log_starts;
 mod losses;
 mod promotion;
+mod protection;
 pub(crate) mod site;
 mod tiered;
 mod topic_rules;

@@ -50,6 +50,8 @@ fn heading(mirror: &MirrorRow) -> String {
         spec.acls.then(|| format!("ACLs: {} copied", mirror.acls)),
         spec.quotas
             .then(|| format!("quotas: {} copied", mirror.quotas)),
+        spec.min_insync_replicas
+            .then(|| "min.insync.replicas: at least as at the source".to_owned()),
         filter("skipped principals", skipped, &[]),
         spec.replication_factor
             .map(|factor| format!("replication factor of new topics: {factor}")),

@@ -51,6 +51,7 @@ fn mirror_rule_12_no_transaction_adds_a_mirror_partition() {
         deadline_ms: 0,
         ends_mirror: false,
         fences_with_acl: false,
+        fences_at_end: false,
         accepts_loss: false,
     };
     change(&mut h, promotion);

@@ -106,6 +106,7 @@ fn begin_promotion(broker: &TestBroker) {
         deadline_ms: 0,
         ends_mirror: false,
         fences_with_acl: false,
+        fences_at_end: false,
         accepts_loss: false,
     };
     change(broker, promotion);

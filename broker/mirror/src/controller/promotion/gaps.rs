@@ -8,7 +8,9 @@ use chronik_core::metadata::{Capability, ClusterVersion};
 use super::check::PromotionCheck;
 use super::obstacle::{MAX_LISTED, Obstacle};
 use super::verifier::Observation;
+use crate::controller::acl_fence::local_fences;
 use crate::controller::log_starts::{COPY_AGAIN, compare_log_starts};
+use crate::controller::protection::{is_protected, without_authorizer};
 use crate::controller::replicas::fewer_replicas;
 use crate::controller::topics::topics_of;
 use crate::findings::{ACCEPT_LOSS, line, some_of};
@@ -47,8 +49,25 @@ impl PromotionCheck<'_> {
         );
         gaps.notes
             .extend(replicas.map(|it| format!("{}: {}", it.subject, it.message)));
+        let names = self.topics.iter().map(|(it, _)| &*it.name);
+        gaps.notes.extend(local_fences(self.image, names));
+        gaps.obstacles.extend(self.unprotected_topics());
         gaps.notes = gaps.notes.iter().map(line).collect();
         gaps
+    }
+
+    /// The source may have got its ACLs after the topics were copied.
+    fn unprotected_topics(&self) -> Option<Obstacle> {
+        let context = &self.nodes.local.context;
+        if !self.mirror.spec.requires_acls || context.settings.config().authorizer.is_some() {
+            return None;
+        }
+        // It has what the promotion has just copied.
+        let image = context.metadata.image();
+        let copied = &image.mirror(&self.mirror.name)?.acls;
+        let names = self.topics.iter().map(|(it, _)| &*it.name);
+        let protected = names.filter(|it| is_protected(copied.iter(), it));
+        note(protected, |topics| without_authorizer(&topics)).map(Obstacle::Final)
     }
 
     async fn record_gaps(&self, seen: &Observation) -> Gaps {

@@ -348,13 +348,27 @@ impl Worker {
         obstacles.into_iter().map(Obstacle::Other).collect()
     }
 
-    /// Looks at the source a last time, and proposes the promotion while that is fresh.
+    /// Fences the source, looks at it a last time, and proposes the promotion while that is fresh.
     async fn complete(
         &self,
         attempt: &mut Attempt<'_>,
         check: &PromotionCheck<'_>,
         mut notes: Vec<String>,
     ) -> Result<Round, SyncError> {
+        let mut fenced: Vec<&Topic> = check.topics.iter().map(|(it, _)| *it).collect();
+        if attempt.promotion.fences_at_end {
+            // Only now, so that a promotion that was begun too early stops no producer.
+            let fence = self.fence_where_possible(check.source_admin, check.mirror, &fenced);
+            let fence = Box::pin(fence).await?;
+            notes.extend(fence.note);
+            fenced = fence.topics;
+            if !fenced.is_empty() {
+                // The source's brokers learn of an ACL one by one.
+                sleep(self.options().stable_end_time / 5).await;
+            }
+        } else if !attempt.promotion.fences_with_acl {
+            fenced.clear();
+        }
         let seen = check.observe().await?;
         let topics = match attempt.verifier.judge(check.topics, &seen) {
             Ok(topics) => topics,
@@ -369,8 +383,8 @@ impl Worker {
             notes.extend(attempt.excluded.note());
             notes.extend(producer_note(check.image));
         }
-        if attempt.promotion.fences_with_acl {
-            let names = some_of(check.topics.iter().map(|(it, _)| &it.name));
+        if !fenced.is_empty() {
+            let names = some_of(fenced.iter().map(|it| &it.name));
             notes.push(line(format!(
                 "the source keeps the ACLs that deny everyone Write on {names}"
             )));

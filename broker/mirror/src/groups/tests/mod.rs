@@ -286,6 +286,7 @@ async fn mirror_rule_21_the_last_copy_fails_while_an_offset_of_a_stopping_topic_
         deadline_ms: 0,
         ends_mirror: true,
         fences_with_acl: false,
+        fences_at_end: false,
         accepts_loss: false,
     });
     let error = async || test.sync.sync_now("m").await.unwrap_err().to_string();

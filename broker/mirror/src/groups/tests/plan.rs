@@ -197,6 +197,7 @@ fn mirror_rule_14_offsets_of_a_promoted_topic_skip_no_local_record() {
         deadline_ms: 0,
         ends_mirror: false,
         fences_with_acl: false,
+        fences_at_end: false,
         accepts_loss: false,
     });
     let image = case.cluster.image();

@@ -46,6 +46,7 @@ pub(super) fn change_to(change: &MirrorChange) -> Change {
         MirrorChange::AdoptTopics(ids) => Change::AdoptTopics(list(ids)),
         MirrorChange::PauseTopics(ids) => Change::PauseTopics(list(ids)),
         MirrorChange::ResumeTopics(ids) => Change::ResumeTopics(list(ids)),
+        MirrorChange::NoteAclFences(ids) => Change::NoteAclFences(list(ids)),
         MirrorChange::ForgetAclFences(ids) => Change::ForgetAclFences(list(ids)),
         MirrorChange::FailTopics(failures) => {
             let topics = failures.iter().map(|&(id, failure)| proto::FailedTopic {
@@ -73,12 +74,14 @@ pub(super) fn change_to(change: &MirrorChange) -> Change {
             deadline_ms,
             ends_mirror,
             fences_with_acl,
+            fences_at_end,
             accepts_loss,
         } => Change::BeginPromotion(proto::BeginPromotion {
             topics: topic_ids_to(topics),
             deadline_ms: *deadline_ms,
             ends_mirror: *ends_mirror,
             fences_with_acl: *fences_with_acl,
+            fences_at_end: *fences_at_end,
             accepts_loss: *accepts_loss,
         }),
         MirrorChange::CompletePromotion {
@@ -128,6 +131,7 @@ pub(super) fn change_from(message: Change) -> Result<MirrorChange, DecodeError> 
         Change::AdoptTopics(ids) => MirrorChange::AdoptTopics(list(ids)?),
         Change::PauseTopics(ids) => MirrorChange::PauseTopics(list(ids)?),
         Change::ResumeTopics(ids) => MirrorChange::ResumeTopics(list(ids)?),
+        Change::NoteAclFences(ids) => MirrorChange::NoteAclFences(list(ids)?),
         Change::ForgetAclFences(ids) => MirrorChange::ForgetAclFences(list(ids)?),
         Change::FailTopics(message) => MirrorChange::FailTopics(each_from(message.topics, |it| {
             Ok((topic_id_from(&it.topic)?, topic_failure_from(it.failure)?))
@@ -142,6 +146,7 @@ pub(super) fn change_from(message: Change) -> Result<MirrorChange, DecodeError> 
             deadline_ms: message.deadline_ms,
             ends_mirror: message.ends_mirror,
             fences_with_acl: message.fences_with_acl,
+            fences_at_end: message.fences_at_end,
             accepts_loss: message.accepts_loss,
         },
         Change::CompletePromotion(message) => MirrorChange::CompletePromotion {

@@ -112,6 +112,7 @@ fn promotion_to(promotion: &Promotion) -> proto::Promotion {
         deadline_ms: promotion.deadline_ms,
         ends_mirror: promotion.ends_mirror,
         fences_with_acl: promotion.fences_with_acl,
+        fences_at_end: promotion.fences_at_end,
         accepts_loss: promotion.accepts_loss,
         state: state.into(),
         texts,
@@ -126,6 +127,7 @@ fn promotion_from(message: proto::Promotion) -> Result<Promotion, DecodeError> {
         deadline_ms: message.deadline_ms,
         ends_mirror: message.ends_mirror,
         fences_with_acl: message.fences_with_acl,
+        fences_at_end: message.fences_at_end,
         accepts_loss: message.accepts_loss,
         state: match state {
             State::Unspecified => return Err(DecodeError::UnknownKind),

@@ -106,6 +106,7 @@ impl State {
                 deadline_ms,
                 ends_mirror,
                 fences_with_acl,
+                fences_at_end,
                 accepts_loss,
             } => {
                 let promotion = Promotion {
@@ -113,6 +114,7 @@ impl State {
                     deadline_ms,
                     ends_mirror,
                     fences_with_acl,
+                    fences_at_end,
                     accepts_loss,
                     state: PromotionState::Verifying,
                 };
@@ -128,6 +130,7 @@ impl State {
                 promotion,
                 obstacles,
             } => self.abort_promotion(mirror, promotion, obstacles)?,
+            MirrorChange::NoteAclFences(topics) => self.note_acl_fences(mirror, topics)?,
             MirrorChange::ForgetAclFences(topics) => {
                 for id in topics {
                     let state = self.image.mirror_topic(id).map(|topic| &topic.state);
@@ -270,6 +273,7 @@ fn is_allowed_in_phase(change: &MirrorChange, mirror: &Mirror) -> bool {
         | MirrorChange::SetTopicConfigs { .. }
         | MirrorChange::FailTopics(_)
         | MirrorChange::SyncSecurity { .. }
+        | MirrorChange::NoteAclFences(_)
         | MirrorChange::BeginPromotion { .. } => mirror.phase == MirrorPhase::Running,
         MirrorChange::SetSpec(_)
         | MirrorChange::SetPaused(_)

@@ -147,6 +147,22 @@ impl State {
         Ok(())
     }
 
+    pub(super) fn note_acl_fences(
+        &mut self,
+        mirror: &Mirror,
+        topics: Vec<TopicId>,
+    ) -> Result<(), Refused> {
+        for &id in &topics {
+            if self.topic_of(mirror, id)?.state != MirrorState::Stopping {
+                return Err(Refused::PromotionEnded);
+            }
+        }
+        self.image.mirrors.change(&mirror.name, |it| {
+            Arc::make_mut(&mut it.acl_fences).extend(topics);
+        });
+        Ok(())
+    }
+
     pub(super) fn forget_acl_fence(&mut self, name: &str, id: TopicId) {
         self.image.mirrors.change(name, |mirror| {
             Arc::make_mut(&mut mirror.acl_fences).remove(&id);

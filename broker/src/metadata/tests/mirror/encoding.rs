@@ -21,6 +21,7 @@ fn spec() -> MirrorSpec {
         forwards_produce: true,
         replication_factor: Some(3),
         skipped_principals: vec!["User:ann".to_owned()],
+        ..MirrorSpec::default()
     }
 }
 
@@ -38,6 +39,7 @@ fn begin_fenced() -> MirrorChange {
         deadline_ms: 8,
         ends_mirror: true,
         fences_with_acl: true,
+        fences_at_end: false,
         accepts_loss: false,
     }
 }
@@ -128,6 +130,46 @@ fn the_commands_need_version_4_and_keep_their_encoding() {
         assert_eq!(codec::decode(bytes.into()).expect("valid"), command);
     }
     insta::assert_snapshot!(encodings.join("\n"));
+}
+
+#[test]
+fn the_protection_of_a_mirror_needs_version_7_and_is_in_snapshots() {
+    let mut cluster = cluster();
+    let with = |copies_min_insync_replicas, requires_acls| {
+        MirrorChange::SetSpec(MirrorSpec {
+            copies_min_insync_replicas,
+            requires_acls,
+            ..spec()
+        })
+    };
+    let begin = MirrorChange::BeginPromotion {
+        topics: topics(&[1]),
+        deadline_ms: 8,
+        ends_mirror: false,
+        fences_with_acl: false,
+        fences_at_end: true,
+        accepts_loss: false,
+    };
+    let note = MirrorChange::NoteAclFences(topics(&[1]));
+    for change in [with(true, false), with(false, true), begin, note] {
+        let command = change_mirror(&cluster.image(), "m", change);
+        assert_eq!(command.since(), ClusterVersion::SAFE_DEFAULTS);
+        let decoded = codec::decode(codec::encode(&command).into());
+        assert_eq!(decoded.expect("valid"), command);
+        cluster.done(command);
+        let read = snapshot::decode(snapshot::encode(&cluster.image()).into()).expect("valid");
+        assert_eq!(read.mirror("m"), cluster.image().mirror("m"));
+    }
+    assert!(mirror(&cluster).acl_fences.iter().eq(&topics(&[1])));
+    let other = change_mirror(
+        &cluster.image(),
+        "m",
+        MirrorChange::NoteAclFences(topics(&[2])),
+    );
+    assert_eq!(
+        cluster.apply(other).refused(),
+        Some(Refused::PromotionEnded)
+    );
 }
 
 #[test]

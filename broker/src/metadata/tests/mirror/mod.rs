@@ -111,6 +111,7 @@ fn begin(numbers: &[u128], ends_mirror: bool) -> MirrorChange {
         deadline_ms: 60_000,
         ends_mirror,
         fences_with_acl: false,
+        fences_at_end: false,
         accepts_loss: false,
     }
 }

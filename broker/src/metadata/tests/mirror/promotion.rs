@@ -121,6 +121,7 @@ fn mirror_rule_20_an_acl_fence_is_remembered_until_it_is_removed_or_its_topic_is
         deadline_ms: 0,
         ends_mirror: true,
         fences_with_acl: true,
+        fences_at_end: false,
         accepts_loss: false,
     };
     done(&mut cluster, fenced);
@@ -141,6 +142,7 @@ fn mirror_rule_20_a_topic_that_joins_a_promotion_does_not_count_as_fenced() {
         deadline_ms: 0,
         ends_mirror: true,
         fences_with_acl: true,
+        fences_at_end: false,
         accepts_loss: false,
     };
     done(&mut cluster, fenced);

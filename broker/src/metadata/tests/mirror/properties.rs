@@ -40,6 +40,7 @@ fn mirror_change(image: &Image, choice: Choice) -> MirrorChange {
             deadline_ms: 0,
             ends_mirror: b % 4 == 0,
             fences_with_acl: b >= 128,
+            fences_at_end: false,
             accepts_loss: false,
         },
         13..=15 => {

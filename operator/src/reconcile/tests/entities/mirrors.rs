@@ -209,8 +209,41 @@ async fn a_mirror_names_the_pool_that_mounts_another_volume_at_the_path_of_the_s
 }
 
 #[tokio::test]
+async fn a_new_mirror_copies_groups_acls_and_the_minimum_isr_and_an_earlier_one_stays() {
+    let copied = |fixture: &Fixture| {
+        let mirror = fixture.brokers.metadata().mirroring.mirror.clone();
+        let spec = mirror.and_then(|it| it.spec).expect("a spec");
+        let groups = spec.groups.unwrap_or_default().include.join(" ");
+        (groups, spec.acls, spec.min_insync_replicas)
+    };
+    let (all, none) = (".*".to_owned(), String::new());
+    let mut fixture = start().await;
+    assert_eq!(copied(&fixture), (all.clone(), true, false));
+    set_version(&fixture, 7);
+    fixture.check().await;
+    assert_eq!(copied(&fixture), (all, true, true));
+    let without = json!({ "groups": { "include": [] }, "acls": false, "minInsyncReplicas": false });
+    fixture.apply("old", without).await;
+    assert_eq!(copied(&fixture), (none.clone(), false, false));
+
+    let map = fixture.server.get("configmaps", LEDGER).expect("a ledger");
+    let text = map["data"]["ledger.json"].as_str().expect("text");
+    let mut ledger: Value = serde_json::from_str(text).expect("JSON");
+    let entry = ledger["old"].as_object_mut().expect("an entry");
+    assert_eq!(entry.remove("hasSafeDefaults"), Some(json!(true)));
+    let data = json!({ "data": { "ledger.json": ledger.to_string() } });
+    fixture.change("configmaps", LEDGER, data);
+    let unset = json!({ "groups": null, "acls": null, "minInsyncReplicas": null });
+    fixture.apply("old", unset).await;
+    fixture.check().await;
+    assert_eq!(copied(&fixture), (none, false, false));
+}
+
+#[tokio::test]
 async fn mirror_rule_17_principals_with_a_resource_are_skipped() {
     let mut fixture = start().await;
+    fixture.apply("old", json!({ "acls": false })).await;
+    assert_eq!(take_calls(&fixture), ["alter"]);
     fixture.apply("old", json!({ "acls": true })).await;
     let users = json!({ "CN=app": { "resource": "app" }, "shop": { "resource": "shop" } });
     let ledger = json!({
