@@ -452,7 +452,7 @@ pub const NODE_SETTINGS: &[NodeSetting] = &[
     },
     NodeSetting {
         name: "chronik.backup.retention.ms",
-        default: "86400000",
+        default: "604800000",
         documentation: "How long backups are [kept](../operate/backup.md#expiry). Only time with backups counts.",
         synonyms: &[],
     },

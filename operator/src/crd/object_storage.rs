@@ -102,7 +102,7 @@ pub struct Backup {
     pub interval: Option<String>,
 
     /// How long backups are kept, such as `12h` or `7d`. Deleted records stay in the bucket for as
-    /// long. Defaults to `1d`.
+    /// long. Defaults to `7d`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 24))]
     #[x_kube(validation = duration_rule())]

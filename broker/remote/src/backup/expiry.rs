@@ -162,6 +162,21 @@ mod tests {
     }
 
     #[test]
+    fn rule_14_the_last_backup_of_a_deleted_topic_is_kept_for_a_week_by_default() {
+        let url = ("chronik.remote.url".to_owned(), "file:///store".to_owned());
+        let config = chronik_config::load(None, [], [url]).expect("it is valid");
+        let retention = Retention {
+            total: config.remote.expect("it has a store").backup.retention,
+            ..RETENTION
+        };
+        let mut last = after(2 * HOUR + 5 * MINUTE);
+        last.pinned.insert(last.id);
+        let later = run(&last, 7 * DAY, retention);
+        assert!(later.keeps(last.id));
+        assert!(!run(&later, HOUR, retention).keeps(last.id));
+    }
+
+    #[test]
     fn a_restore_keeps_the_backups_of_its_source_for_a_whole_retention_time() {
         let source = after(DAY);
         let mut restored = source.clone();

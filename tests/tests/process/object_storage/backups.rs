@@ -126,7 +126,7 @@ fn the_status_and_the_metrics_show(node: &Node, backup: &Value) {
     assert!(status["remote_bytes"].as_u64() > Some(150_000), "{status}");
     let shown = on_node(node, &["cluster", "status"]).expect_success();
     assert!(
-        shown.contains("backups: healthy, every 5m, kept for 1d"),
+        shown.contains("backups: healthy, every 5m, kept for 7d"),
         "{shown}"
     );
 

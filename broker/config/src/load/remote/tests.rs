@@ -49,7 +49,7 @@ fn a_url_turns_on_backups_with_their_defaults() {
         backup: BackupConfig {
             is_enabled: true,
             interval: Duration::from_mins(5),
-            retention: Duration::from_hours(24),
+            retention: Duration::from_hours(7 * 24),
             deletion_interval: Duration::from_hours(1),
             check_bytes: 4 << 30,
         },
