@@ -219,7 +219,7 @@ settings! {
         log_cleaner_min_compaction_lag_ms: i64 = Long "log.cleaner.min.compaction.lag.ms", Some("0"), AtLeast(0), ClusterWide,
             "Minimum time for which a record stays uncompacted, in ms. Default of `min.compaction.lag.ms`.";
         log_cleaner_threads: i32 = Int "log.cleaner.threads", Some("1"), AtLeast(0), ClusterWide,
-            "Number of logs that are compacted at the same time, from 1 to 64. The internal topics have one more thread.";
+            "Number of logs that are compacted at the same time, from 1 to 64. 0 is refused. The internal topics have one more thread.";
         log_cleanup_policy: Vec<String> = List "log.cleanup.policy", Some("delete"), OneOf(&["compact", "delete"]), ClusterWide,
             "What happens to old segments: `delete`, `compact` or both. Default of `cleanup.policy`.";
         log_dir: Vec<String> = List "log.dir", Some("/tmp/kafka-logs"), Any, ReadOnly,

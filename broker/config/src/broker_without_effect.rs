@@ -1,5 +1,6 @@
 //! Broker settings of Apache Kafka 4.4 that have no effect in Chronik. They are accepted, checked
-//! and shown, so that configurations and tools made for Kafka work.
+//! and shown, so that configurations and tools made for Kafka work. `safeguards` refuses those
+//! values that are meant to protect data.
 
 use super::definition::Validator::{Any, AtLeast, Between, NonEmpty, OneOf, OneOfIgnoringCase};
 use super::definition::{ConfigDefinition, settings_without_effect};

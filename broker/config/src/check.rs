@@ -7,7 +7,7 @@ use chronik_core::metadata::topic_names;
 
 use super::{
     CLIENT_METRICS_DEFINITIONS, ConfigDefinition, ConfigLayers, InvalidValue, UpdateMode,
-    dynamic_broker_definition, group_definition, registry, schema_validation, tiering,
+    dynamic_broker_definition, group_definition, registry, safeguards, schema_validation, tiering,
     topic_definition, topic_rules,
 };
 
@@ -27,6 +27,12 @@ pub enum CheckError {
     /// The setting cannot have a default for all brokers.
     #[error("Cannot update this config as the default of all brokers: {0}")]
     PerBroker(&'static str),
+    /// The value is meant to protect data, and would be ignored.
+    #[error("Cannot apply {name}: {reason}")]
+    NotApplicable {
+        name: &'static str,
+        reason: &'static str,
+    },
     /// Values that are valid by themselves but not together, or not on this broker.
     #[error("{0}")]
     Contradiction(String),
@@ -49,6 +55,7 @@ pub fn check_topic(
         if previous.get(name) != Some(value) {
             schema_validation::check_can_apply(layers, name, value)
                 .map_err(CheckError::Contradiction)?;
+            check_topic_value_applies(layers, name, value)?;
         }
     }
     let config = layers.topic_config(|name| overrides.get(name).map(String::as_str));
@@ -64,6 +71,19 @@ pub fn check_topic(
         .map_err(CheckError::Contradiction)
 }
 
+/// Fails for a value of a topic setting that is meant to protect data, and would be ignored.
+pub fn check_topic_value_applies(
+    layers: &ConfigLayers,
+    name: &str,
+    value: &str,
+) -> Result<(), CheckError> {
+    let definition = require_definition("topic", topic_definition(name), name)?;
+    let name = definition.name;
+    safeguards::objection(layers, definition, value).map_or(Ok(()), |reason| {
+        Err(CheckError::NotApplicable { name, reason })
+    })
+}
+
 /// Checks all dynamic settings of a broker as they are after a change. With `is_default`, they are
 /// the defaults of all brokers.
 pub fn check_broker(
@@ -73,15 +93,21 @@ pub fn check_broker(
 ) -> Result<(), CheckError> {
     for (name, value) in overrides {
         let definition = require_definition("broker", dynamic_broker_definition(name), name)?;
+        // An earlier release may have stored what is refused now, which must not prevent other changes.
+        let is_stored = layers.has_dynamic_value(name, value, is_default);
         match definition.update_mode {
-            // An earlier release may have stored it, which must not prevent other changes.
-            UpdateMode::ReadOnly if layers.has_dynamic_value(name, value) => continue,
+            UpdateMode::ReadOnly if is_stored => continue,
             UpdateMode::ReadOnly => return Err(CheckError::ReadOnly(definition.name)),
             UpdateMode::PerBroker if is_default => {
                 return Err(CheckError::PerBroker(definition.name));
             }
             UpdateMode::PerBroker | UpdateMode::ClusterWide => definition.parse(value)?,
         };
+        if !is_stored && let Some(reason) = safeguards::dynamic_objection(layers, definition, value)
+        {
+            let name = definition.name;
+            return Err(CheckError::NotApplicable { name, reason });
+        }
         if !is_default && (name == registry::ENABLE || topic_rules::is_of_cluster(name)) {
             let message = format!("{name} can only be set for all brokers");
             return Err(CheckError::Contradiction(message));
@@ -244,15 +270,9 @@ mod tests {
 
     /// Release 0.2 accepts them.
     #[test]
-    fn the_password_and_the_type_of_a_store_can_be_set_dynamically() {
+    fn the_type_of_a_store_can_be_set_dynamically() {
         let layers = ConfigLayers::from_static(&crate::load(None, [], []).unwrap());
-        for name in [
-            "ssl.key.password",
-            "ssl.keystore.password",
-            "ssl.keystore.type",
-            "ssl.truststore.password",
-            "ssl.truststore.type",
-        ] {
+        for name in ["ssl.keystore.type", "ssl.truststore.type"] {
             let checked = check_broker(&layers, &overrides(&[(name, "a")]), false);
             assert_eq!(checked, Ok(()), "{name}");
             assert!(

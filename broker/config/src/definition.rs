@@ -158,7 +158,7 @@ impl ConfigDefinition {
         !self.documentation.is_empty()
     }
 
-    /// Like [`Self::has_effect`], for a value that is set dynamically. The passwords and types of stores
+    /// Like [`Self::has_effect`], for a value that is set dynamically. The types of stores
     /// can be set that way, as in release 0.2, but listeners read their settings only at the start.
     pub fn has_dynamic_effect(&self) -> bool {
         self.has_effect() && !self.name.starts_with("ssl.")

@@ -14,6 +14,7 @@ use chronik_core::metadata::{
     Capability, ClusterVersion, ConfigResource, DEFAULT_REPLICAS, Image, MIN_INSYNC_REPLICAS,
     MinInsync,
 };
+use chronik_core::wal::Durability;
 
 const DEFAULT_REPLICATION_FACTOR: &str = "default.replication.factor";
 
@@ -63,6 +64,8 @@ pub struct ConfigLayers {
     dynamic_default: BTreeMap<String, String>,
     static_config: BTreeMap<&'static str, String>,
     has_store: bool,
+    /// `chronik.durability=os`.
+    skips_flushes: bool,
     /// `None` without an image.
     cluster_version: Option<ClusterVersion>,
     /// The number of replicas of the topic in question, or else of one that is created without settings.
@@ -93,6 +96,7 @@ impl ConfigLayers {
         Self {
             static_config,
             has_store: config.remote.is_some(),
+            skips_flushes: config.durability == Durability::Os,
             ..Self::default()
         }
     }
@@ -187,15 +191,22 @@ impl ConfigLayers {
         self.has_store
     }
 
+    pub(super) fn flushes_each_write(&self) -> bool {
+        !self.skips_flushes
+    }
+
     pub(super) fn cluster_version(&self) -> Option<ClusterVersion> {
         self.cluster_version
     }
 
-    /// Whether this value is stored for this broker.
-    pub(super) fn has_dynamic_value(&self, name: &str, value: &str) -> bool {
-        self.dynamic_per_broker
-            .get(name)
-            .is_some_and(|stored| stored == value)
+    /// Whether this value is stored for this broker, or with `is_default` for all.
+    pub(super) fn has_dynamic_value(&self, name: &str, value: &str, is_default: bool) -> bool {
+        let layer = if is_default {
+            &self.dynamic_default
+        } else {
+            &self.dynamic_per_broker
+        };
+        layer.get(name).is_some_and(|stored| stored == value)
     }
 
     /// Returns the values that were set for a setting, the strongest layer first.

@@ -37,6 +37,7 @@ mod rebuild;
 pub mod reference;
 mod registry;
 mod remote;
+mod safeguards;
 mod sasl;
 pub mod schema_validation;
 mod security_settings;
@@ -74,6 +75,7 @@ pub use remote::{
     BackupChoice, BackupConfig, CloudConfig, CloudCredentials, CloudService, RemoteConfig,
     RestoreConfig, RestoreMode, S3Checksum, StoreConfig, StoreLocation,
 };
+pub use safeguards::without_passwords;
 pub use sasl::{EnabledMechanism, JwksConfig, JwksEndpoint, JwksTrust, SaslConfig};
 pub use security_settings::{ListenerSettings, SecuritySettings};
 pub use settings::Settings;

@@ -18,7 +18,8 @@ const HEAD: &str = "# Settings\n\n\
     `listener.name.NAME.`, and when `KAFKA_` variables are read.\n\n\
     If a setting is unknown or contradicts another one, the node does not start: it prints an error that names the \
     setting, and exits with code 2. Some settings have two names, such as `data_dir` and `log.dirs`. It is an error to \
-    give both with different values.\n\n\
+    give both with different values. A value in YAML is taken as it is written, so `1.10` stays `1.10`. A file without \
+    settings is refused, unless it has `config: {}`.\n\n\
     ```yaml\n\
     kafka_addr: 0.0.0.0:9092\n\
     data_dir: /var/lib/chronik\n\
@@ -39,7 +40,14 @@ const GROUP: &str = "\n## Groups\n\n\
 
 const WITHOUT_EFFECT: &str = "\n## Without effect\n\n\
     Chronik accepts, checks and shows these settings of Apache Kafka, so that configurations and tools made for Kafka \
-    work. They have no effect. If you set one of them, the node logs a warning at start.\n\n";
+    work. They have no effect. If you set one of them, the node logs a warning at start.\n\n\
+    Values that are meant to protect data are refused instead, at start and as dynamic settings:\n\n\
+    | value | what to use |\n| --- | --- |\n\
+    | `log.cleaner.enable=false`, `log.cleaner.threads=0` | `cleanup.policy=delete` for topics that must keep all records |\n\
+    | `create.topic.policy.class.name`, `alter.config.policy.class.name` | [rules for topics](../operate/topic-rules.md) |\n\
+    | `cordoned.log.dirs` | a drain, or moves between [data directories](../operate/data-directories.md) |\n\
+    | `flush.*` and the intervals in `log.flush.*`, with `chronik.durability=os` | `chronik.durability=fsync`, which flushes each write |\n\
+    | a dynamic password, `principal.builder.class` or `ssl.engine.factory.class` | the node's own settings for passwords |\n\n";
 
 /// Returns the reference of all settings as Markdown.
 pub fn markdown() -> String {

@@ -55,7 +55,7 @@ settings! {
         ssl_enabled_protocols: Vec<String> = List "ssl.enabled.protocols", Some("TLSv1.2,TLSv1.3"), Any, ReadOnly,
             "The enabled versions of TLS: TLSv1.2, TLSv1.3 or both.";
         ssl_key_password: Option<String> = Password "ssl.key.password", None, Any, PerBroker,
-            "The password of an encrypted PEM key, or of the key in a JKS store if that has its own. A dynamic value has no effect.";
+            "The password of an encrypted PEM key, or of the key in a JKS store if that has its own. A dynamic value is refused.";
         ssl_keystore_certificate_chain: Option<String> = Password "ssl.keystore.certificate.chain", None, Any, ReadOnly,
             "The listener's certificate and the intermediate ones, as PEM text.";
         ssl_keystore_key: Option<String> = Password "ssl.keystore.key", None, Any, ReadOnly,
@@ -63,7 +63,7 @@ settings! {
         ssl_keystore_location: Option<String> = String "ssl.keystore.location", None, Any, ReadOnly,
             "PEM, PKCS#12 or JKS file with the listener's private key and certificates. It is reloaded when it changes.";
         ssl_keystore_password: Option<String> = Password "ssl.keystore.password", None, Any, PerBroker,
-            "The password of a PKCS#12 or JKS file in `ssl.keystore.location`. A dynamic value has no effect.";
+            "The password of a PKCS#12 or JKS file in `ssl.keystore.location`. A dynamic value is refused.";
         ssl_keystore_type: String = String "ssl.keystore.type", Some("JKS"), Any, PerBroker,
             "`JKS`, `PKCS12` or `PEM`. It can be left out, because the file's content decides. A dynamic value has no effect.";
         ssl_principal_mapping_rules: String = String "ssl.principal.mapping.rules", Some("DEFAULT"), Any, ReadOnly,
@@ -73,7 +73,7 @@ settings! {
         ssl_truststore_location: Option<String> = String "ssl.truststore.location", None, Any, ReadOnly,
             "PEM, PKCS#12 or JKS file with the authorities that sign the certificates of clients. It is reloaded when it changes.";
         ssl_truststore_password: Option<String> = Password "ssl.truststore.password", None, Any, PerBroker,
-            "The password of a PKCS#12 or JKS file in `ssl.truststore.location`. A dynamic value has no effect.";
+            "The password of a PKCS#12 or JKS file in `ssl.truststore.location`. A dynamic value is refused.";
         ssl_truststore_type: String = String "ssl.truststore.type", Some("JKS"), Any, PerBroker,
             "`JKS`, `PKCS12` or `PEM`. It can be left out, because the file's content decides. A dynamic value has no effect.";
     }

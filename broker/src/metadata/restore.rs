@@ -185,6 +185,24 @@ impl Image {
         Ok(image)
     }
 
+    /// This image without the dynamic settings for which `is_left_out` holds.
+    #[must_use]
+    pub fn without_configs(&self, is_left_out: impl Fn(&ConfigResource, &str) -> bool) -> Self {
+        let mut image = self.clone();
+        for (resource, settings) in &self.configs {
+            if settings.keys().any(|name| is_left_out(resource, name)) {
+                let mut settings = Arc::clone(settings);
+                Arc::make_mut(&mut settings).retain(|name, _| !is_left_out(resource, name));
+                if settings.is_empty() {
+                    image.configs.remove(resource);
+                } else {
+                    image.configs.insert(resource.clone(), settings);
+                }
+            }
+        }
+        image
+    }
+
     /// Gives a topic of a restored image a setting of its own.
     pub fn set_topic_config(&mut self, topic: &Arc<str>, name: &str, value: &str) {
         let resource = ConfigResource::Topic(Arc::clone(topic));

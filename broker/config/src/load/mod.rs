@@ -17,6 +17,7 @@ mod sources;
 mod store_url;
 #[cfg(test)]
 mod tests;
+mod yaml;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -35,6 +36,7 @@ use super::origin::ConfigOrigin;
 use super::{
     ClusterConfig, ConfigLayers, HostPort, LinkSecurity, ListenerConfig, NODE_SETTINGS,
     NamedAddress, NodeConfig, RegistryConfig, Resources, StoreConfig, broker_definition,
+    safeguards,
 };
 
 /// The effective value of each setting that was given, by its canonical name.
@@ -116,11 +118,9 @@ enum ConfigFile {
     Properties(server_properties::ServerProperties),
 }
 
-/// No file is the same as an empty one.
 fn read_file(file: Option<&Path>, overrides: &[RawSetting]) -> Result<ConfigFile, ConfigError> {
-    let mut settings = Vec::new();
     let Some(path) = file else {
-        return Ok(ConfigFile::Yaml(settings));
+        return Ok(ConfigFile::Yaml(Vec::new()));
     };
     let unreadable = |source| ConfigError::Read {
         path: path.into(),
@@ -132,8 +132,7 @@ fn read_file(file: Option<&Path>, overrides: &[RawSetting]) -> Result<ConfigFile
         return server_properties::read(path, &text, overrides).map(ConfigFile::Properties);
     }
     let text = decode_text(&bytes).map_err(unreadable)?;
-    read_yaml(path, &text, &mut settings)?;
-    Ok(ConfigFile::Yaml(settings))
+    read_yaml(path, &text).map(ConfigFile::Yaml)
 }
 
 /// Checks whether a node with this environment could start with a configuration file. `text` is the
@@ -142,8 +141,7 @@ pub fn check_file(
     text: &str,
     environment: impl IntoIterator<Item = (String, String)>,
 ) -> Result<(), ConfigError> {
-    let mut settings = Vec::new();
-    read_yaml(Path::new("chronik.yaml"), text, &mut settings)?;
+    let mut settings = read_yaml(Path::new("chronik.yaml"), text)?;
     read_environment(environment, &mut settings)?;
     build_config(settings, &BlankMachine).map(drop)
 }
@@ -329,7 +327,9 @@ fn build_config(
         broker: broker_settings(&settings)?,
     };
     config.warnings = remote::check(&config)?;
-    ConfigLayers::from_static(&config)
+    let layers = ConfigLayers::from_static(&config);
+    check_safeguards(&layers, &settings)?;
+    layers
         .broker_config()
         .check()
         .map_err(ConfigError::Contradiction)?;
@@ -342,6 +342,17 @@ fn build_config(
         .check(config.node_id, explicit_ids)
         .map_err(ConfigError::Contradiction)?;
     Ok(config)
+}
+
+fn check_safeguards(
+    layers: &ConfigLayers,
+    settings: &EffectiveSettings,
+) -> Result<(), ConfigError> {
+    let refusal = settings.iter().find_map(|(name, raw)| {
+        let reason = safeguards::objection(layers, broker_definition(name)?, &raw.value)?;
+        Some(invalid_value(raw, reason.to_owned()))
+    });
+    refusal.map_or(Ok(()), Err)
 }
 
 /// Returns `{port}_addr` if it is set, the index of the port's listener, and all its settings. An empty value

@@ -23,6 +23,7 @@ const KMS_KEY: &str = "chronik.remote.kms.key";
 const PROXY: &str = "chronik.remote.proxy";
 const CREDENTIALS: &str = "chronik.remote.credentials";
 const KEYS_DIR: &str = "chronik.remote.keys.dir";
+const BACKUP_ENABLE: &str = "chronik.backup.enable";
 const RESTORE: &str = "chronik.restore.backup";
 const READ_ONLY: &str = "chronik.restore.read.only";
 const TAKE_OVER: &str = "chronik.restore.take.over";
@@ -77,6 +78,12 @@ pub(super) fn remote_config(
         if restore.is_some() {
             return Err(missing(URL, &settings[RESTORE].to_string()));
         }
+        // An empty URL turns the store off on purpose.
+        if !all_settings.contains_key(URL)
+            && optional_setting(settings, BACKUP_ENABLE, parse::boolean)? == Some(true)
+        {
+            return Err(missing(URL, &settings[BACKUP_ENABLE].to_string()));
+        }
         let of_kafka = TIERED_STORAGE_SETTINGS.iter();
         let of_kafka = of_kafka.filter(|name| all_settings.contains_key(*name));
         without_effect.extend(settings.keys().chain(of_kafka).map(ToString::to_string));
@@ -87,7 +94,7 @@ pub(super) fn remote_config(
         memory_bytes: optional_setting(settings, "chronik.remote.memory.bytes", memory)?,
         object_bytes: setting(settings, "chronik.remote.object.bytes", object_bytes)?,
         backup: BackupConfig {
-            is_enabled: setting(settings, "chronik.backup.enable", parse::boolean)?,
+            is_enabled: setting(settings, BACKUP_ENABLE, parse::boolean)?,
             interval: setting(settings, "chronik.backup.interval.ms", interval)?,
             retention: setting(settings, "chronik.backup.retention.ms", interval)?,
             deletion_interval: setting(settings, "chronik.backup.deletion.interval.ms", interval)?,

@@ -7,7 +7,7 @@ use std::path::Path;
 use chronik_base::io::path;
 
 use super::listeners::PREFIX;
-use super::{console, remote};
+use super::{console, remote, yaml};
 use crate::error::ConfigError;
 use crate::origin::ConfigOrigin;
 use crate::{ConfigDefinition, NODE_SETTINGS, broker_definition, broker_definitions};
@@ -77,19 +77,16 @@ impl fmt::Display for RawSetting {
 
 /// Reads a YAML file, which is a map of settings. Kafka's settings can also be in a nested map
 /// `config`.
-pub(super) fn read_yaml(
-    path: &Path,
-    text: &str,
-    settings: &mut Vec<RawSetting>,
-) -> Result<(), ConfigError> {
+pub(super) fn read_yaml(path: &Path, text: &str) -> Result<Vec<RawSetting>, ConfigError> {
+    let mut settings = Vec::new();
     let invalid = |reason: String| ConfigError::InvalidFile {
         path: path.into(),
         reason,
     };
-    let document: serde_yaml::Value = serde_yaml::from_str(text)
-        .map_err(|error| invalid(error.to_string().replace('\n', " ")))?;
+    let document =
+        yaml::parse(text).map_err(|error| invalid(error.to_string().replace('\n', " ")))?;
     let top_level = match document {
-        serde_yaml::Value::Null => return Ok(()),
+        serde_yaml::Value::Null => serde_yaml::Mapping::new(),
         serde_yaml::Value::Mapping(map) => map,
         _ => {
             return Err(invalid(
@@ -128,7 +125,16 @@ pub(super) fn read_yaml(
             _ => add(name, value, false)?,
         }
     }
-    Ok(())
+    // It may have been cut off, or not have been filled in, and the defaults leave a node open. The
+    // operator's `config: {}` says that there are none on purpose.
+    if settings.is_empty()
+        && !top_level
+            .get("config")
+            .is_some_and(serde_yaml::Value::is_mapping)
+    {
+        return Err(invalid("it has no settings".to_owned()));
+    }
+    Ok(settings)
 }
 
 /// Finds the line of a setting in a YAML file, because the parser does not keep it. Returns `None`
@@ -151,8 +157,6 @@ fn line_of(text: &str, name: &str, is_nested: bool) -> Option<usize> {
 
 fn scalar_text(value: &serde_yaml::Value) -> Option<String> {
     match value {
-        serde_yaml::Value::Bool(flag) => Some(flag.to_string()),
-        serde_yaml::Value::Number(number) => Some(number.to_string()),
         serde_yaml::Value::String(text) => Some(text.clone()),
         _ => None,
     }

@@ -17,7 +17,44 @@ pub(super) fn load_from(
     let folder = tempfile::tempdir().expect("a temp directory");
     let file = folder.path().join("chronik.yaml");
     std::fs::write(&file, yaml).expect("a temp file");
-    load(Some(&file), pairs(environment), pairs(command_line))
+    let file = Some(&*file).filter(|_| !yaml.is_empty());
+    load(file, pairs(environment), pairs(command_line))
+}
+
+#[test]
+fn a_value_in_yaml_stays_as_it_is_written() {
+    for text in [
+        "1.10", "1e3", "0x1F", "0o17", "+5", "007", "1.", ".inf", "True", "10.0",
+    ] {
+        for yaml in [
+            format!("broker.rack: {text}"),
+            format!("node_id: 1\nconfig: {{num.partitions: 2, broker.rack: [{text}]}}"),
+            format!("ssl.provider: &same {text}\nconfig:\n  broker.rack: *same"),
+        ] {
+            let config = load_from(&yaml, &[], &[]).expect(&yaml);
+            assert_eq!(config.broker["broker.rack"], text, "{yaml}");
+        }
+    }
+}
+
+#[test]
+fn a_yaml_file_without_settings_is_refused() {
+    let folder = tempfile::tempdir().expect("a temp directory");
+    let file = folder.path().join("chronik.yaml");
+    for text in [
+        "",
+        "\n",
+        "\u{feff}",
+        "# node_id: 1\n",
+        "---\n",
+        "{}",
+        "config:\n",
+    ] {
+        std::fs::write(&file, text).expect("a temp file");
+        let error = load(Some(&file), [], []).expect_err(text).to_string();
+        assert!(error.ends_with("it has no settings"), "{text:?}: {error}");
+    }
+    load_from("config: {}\n", &[], &[]).expect("the operator writes this");
 }
 
 #[test]

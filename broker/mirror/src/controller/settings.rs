@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_config::check::{CheckError, ConfigOverrides, check_topic};
+use chronik_config::check::{CheckError, ConfigOverrides, check_topic, check_topic_value_applies};
 use chronik_config::schema_validation;
 use chronik_config::topic_rules::check_cluster_knows;
 use chronik_config::{ConfigLayers, topic_definition};
@@ -12,7 +12,7 @@ use chronik_core::metadata::mirror::is_local_setting;
 use chronik_core::planted_bugs::{PlantedBug, is_planted};
 
 use super::retention::Retention;
-use crate::findings::{error, some_of, warning};
+use crate::findings::{error, line, some_of, warning};
 use crate::proto::Finding;
 use crate::source_admin::{MIRROR_NAME, Origin, SourceSettings};
 
@@ -117,6 +117,7 @@ pub(crate) fn wanted(
         };
         if let Err(reason) = check_cluster_knows(layers, name)
             .and_then(|()| check_validation(layers, source, name, text))
+            .and_then(|()| check_topic_value_applies(layers, name, text).map_err(line))
         {
             // Confluent's brokers list their settings for every topic.
             if *origin != Origin::Default {

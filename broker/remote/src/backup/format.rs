@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use chronik_base::ids::{PartitionIndex, TopicId};
-use chronik_config::TopicDefaults;
+use chronik_config::{TopicDefaults, without_passwords};
 use chronik_core::metadata::codec::DecodeError;
 use chronik_core::metadata::{BackupId, BackupRecord, Image, Timeline, snapshot};
 use crc_fast::crc32_iscsi as crc32c;
@@ -152,7 +152,7 @@ impl Backup {
             quiet_backups: it.quiet_backups,
         });
         let body = BodyMessage {
-            snapshot: snapshot::encode(&self.image).into(),
+            snapshot: snapshot::encode(&without_passwords(&self.image)).into(),
             behind: behind.collect(),
             topics_not_copied: self.topics_not_copied.clone(),
             topic_defaults: self.topic_defaults.clone(),

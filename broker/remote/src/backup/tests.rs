@@ -486,3 +486,28 @@ fn pins_and_the_retention_time_are_decoded_as_they_were_encoded() {
     backup.header.retention_ms = Some(7);
     assert_eq!(decoded(&encoded(&backup)), Ok(backup));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_password_that_an_earlier_release_has_stored_reaches_no_backup() {
+    use chronik_core::metadata::ConfigResource;
+    let controller = TestController::start(OPTIONS).await;
+    let resource = ConfigResource::Broker(chronik_base::ids::NodeId::new(1));
+    let changes = [
+        ("ssl.keystore.password", "hunter2"),
+        ("num.io.threads", "3"),
+    ];
+    controller.leaders.apply(Command::SetConfigs {
+        resource: resource.clone(),
+        changes: changes
+            .map(|(name, value)| (name.into(), Some(value.into())))
+            .into(),
+    });
+    let id = controller.back_up().await.backup.header.id;
+    let object = controller
+        .sim
+        .object(&keys::backup(id))
+        .expect("it is written");
+    assert!(!object.windows(7).any(|it| it == b"hunter2"));
+    let backup = read(&controller.store, id).await.expect("it is whole");
+    assert!(backup.image.configs(&resource).eq([changes[1]]));
+}

@@ -30,7 +30,7 @@ pub(super) fn configure(
     let mut variables = Variables::new(environment, own);
     variables.derive_listeners();
     let mut warnings = Vec::new();
-    secrets::derive(&mut variables, machine, &mut warnings);
+    secrets::derive(&mut variables, machine, &mut warnings)?;
     let given = variables.effective("data_dir");
     // An invalid value is reported when the configuration is built.
     let given = given.map(|raw| parse::data_dirs(&raw.name, &raw.value).unwrap_or_default());

@@ -5,6 +5,7 @@
 //! for a Service named `kafka`, ask nothing of this node.
 
 use super::{AUTHORIZER, Variables, variable_name};
+use crate::broker::names_by_unit;
 use crate::load::listeners::{PREFIX, dotted};
 use crate::load::sources::{RawSetting, canonical_name, edit_distance};
 use crate::{
@@ -13,6 +14,7 @@ use crate::{
 
 const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 const CLIENT_AUTH: &str = "ssl.client.auth";
+const DEFAULT_RETENTION_HOURS: i64 = 168;
 
 /// What a setting asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,6 +29,8 @@ enum Demand {
     TlsLinks,
     /// It narrows what a listener with TLS or SASL accepts.
     Restriction,
+    /// It decides how long records are kept, on how many nodes, or who may remove them.
+    Data,
 }
 
 const DEMANDS: &[(&str, Demand)] = &[
@@ -50,6 +54,16 @@ const DEMANDS: &[(&str, Demand)] = &[
     ("sasl.server.callback.handler.class", Demand::Restriction),
     ("connections.max.reauth.ms", Demand::Restriction),
     ("principal.builder.class", Demand::Restriction),
+    ("alter.config.policy.class.name", Demand::Data),
+    ("create.topic.policy.class.name", Demand::Data),
+    ("default.replication.factor", Demand::Data),
+    ("delete.topic.enable", Demand::Data),
+    ("log.cleaner.enable", Demand::Data),
+    ("log.cleanup.policy", Demand::Data),
+    ("log.retention.hours", Demand::Data),
+    ("log.retention.minutes", Demand::Data),
+    ("log.retention.ms", Demand::Data),
+    ("min.insync.replicas", Demand::Data),
 ];
 
 /// What a variable means.
@@ -168,6 +182,7 @@ impl Check<'_> {
                 config.cluster.link_security == LinkSecurity::Insecure,
                 "TLS between nodes",
             ),
+            Demand::Data => (self.ignores_for_data(raw, setting), "a protection of data"),
             Demand::Restriction => {
                 let default = broker_definition(setting).and_then(|it| it.default);
                 let is_default = default.is_some_and(|it| it.eq_ignore_ascii_case(&value));
@@ -188,6 +203,27 @@ impl Check<'_> {
             }
         };
         is_missing.then(|| format!("{what} ({setting})"))
+    }
+
+    /// Whether a variable keeps more than the default does, and neither it nor a setting in its place applies.
+    fn ignores_for_data(&self, raw: &RawSetting, setting: &str) -> bool {
+        let Some(definition) = broker_definition(setting) else {
+            return false;
+        };
+        let value = raw.value.trim();
+        let exceeds = |limit: i64| value.parse().is_ok_and(|it: i64| it < 0 || it > limit);
+        let keeps_more = match setting {
+            "log.retention.hours" => exceeds(DEFAULT_RETENTION_HOURS),
+            "log.retention.minutes" => exceeds(DEFAULT_RETENTION_HOURS * 60),
+            "log.retention.ms" => exceeds(DEFAULT_RETENTION_HOURS * 3_600_000),
+            "default.replication.factor" | "min.insync.replicas" => exceeds(1),
+            _ => !definition
+                .default
+                .is_some_and(|it| it.eq_ignore_ascii_case(value)),
+        };
+        let mut names = names_by_unit(definition).iter();
+        let is_replaced = names.any(|name| self.variables.effective(name).is_some());
+        keeps_more && !is_replaced
     }
 
     fn is_controller(&self, listener: &str) -> bool {

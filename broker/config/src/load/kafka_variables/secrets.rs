@@ -5,7 +5,7 @@ use std::path::Path;
 use chronik_base::io::path;
 
 use super::{Variables, variable_name};
-use crate::Machine;
+use crate::{ConfigError, Machine};
 
 const SECRETS_DIR: &str = "/etc/kafka/secrets";
 
@@ -26,7 +26,7 @@ pub(super) fn derive(
     variables: &mut Variables<'_>,
     machine: &dyn Machine,
     warnings: &mut Vec<String>,
-) {
+) -> Result<(), ConfigError> {
     for (name, setting) in STORES.into_iter().chain(PASSWORDS) {
         let is_wanted = variables.is_read() && variables.effective(setting).is_none();
         let file_name = variables.value(name);
@@ -41,6 +41,14 @@ pub(super) fn derive(
             machine.read_text(&file)
         };
         match value {
+            // The password's setting would drop it, as in Kafka, although the store may have been made with it.
+            Ok(value) if value.trim() != value.trim_end_matches(['\r', '\n']) => {
+                return Err(ConfigError::Variables(format!(
+                    "the password in {} ({}) begins or ends with white space, which may or may not be a part of it; remove that",
+                    file.display(),
+                    variable_name(&raw)
+                )));
+            }
             Ok(value) => {
                 variables.derive(&raw, setting, value);
                 variables.interpreted.push(name);
@@ -52,4 +60,5 @@ pub(super) fn derive(
             )),
         }
     }
+    Ok(())
 }

@@ -37,10 +37,11 @@ impl Machine for Container {
     }
 
     fn read_text(&self, file: &Path) -> std::io::Result<String> {
-        let is_there = file == Path::new("/etc/kafka/secrets/password");
-        is_there
-            .then(|| "a\n".to_owned())
-            .ok_or(std::io::ErrorKind::NotFound.into())
+        match file.to_str() {
+            Some("/etc/kafka/secrets/password") => Ok("a\n".to_owned()),
+            Some("/etc/kafka/secrets/spaced") => Ok("hunter2 \r\n".to_owned()),
+            _ => Err(std::io::ErrorKind::NotFound.into()),
+        }
     }
 
     fn is_own_host(&self, host: &str) -> Option<bool> {
@@ -413,4 +414,36 @@ fn stores_and_their_passwords_are_taken_from_the_secrets_of_the_image() {
     assert!(
         warning.starts_with("KAFKA_SSL_KEY_CREDENTIALS must name") && !warning.contains("hunter2")
     );
+}
+
+#[test]
+fn a_password_file_with_a_space_at_its_end_is_refused() {
+    let variables = "KAFKA_LISTENERS=SSL://:1 KAFKA_SSL_KEYSTORE_FILENAME=k.jks KAFKA_SSL_KEYSTORE_CREDENTIALS=spaced";
+    let error = load(variables).unwrap_err();
+    assert!(
+        error.contains("secrets/spaced") && error.contains("white space"),
+        "{error}"
+    );
+    assert!(!error.contains("hunter2"), "{error}");
+}
+
+#[test]
+fn a_variable_that_protects_data_is_applied_or_refused() {
+    for variable in [
+        "KAFKA_LOG_RETENTION_MS=-1",
+        "KAFKA_CFG_LOG_RETENTION_HOURS=169",
+        "KAFKA_LOG_CLEANUP_POLICY=compact",
+        "KAFKA_MIN_INSYNC_REPLICAS=3",
+        "KAFKA_DELETE_TOPIC_ENABLE=false",
+    ] {
+        load(&format!("{variable} {PLAINTEXT}")).expect(variable);
+        for unread in [variable, &format!("{variable} {PLAINTEXT} {OWN_ADDRESS}")] {
+            let error = load(unread).expect_err(unread);
+            assert!(error.contains("a protection of data"), "{error}");
+        }
+    }
+    load(&format!("KAFKA_LOG_RETENTION_HOUR=999 {PLAINTEXT}")).unwrap_err();
+    load("KAFKA_LOG_RETENTION_HOURS=1 KAFKA_MIN_INSYNC_REPLICAS=1 KAFKA_DELETE_TOPIC_ENABLE=true")
+        .unwrap();
+    load("KAFKA_LOG_RETENTION_HOURS=999 CHRONIK_LOG_RETENTION_MS=-1").unwrap();
 }
