@@ -515,8 +515,7 @@ proptest::proptest! {
         name in "[a-z_.]{0,20}|log.retention.ms|kafka_addr",
         value in "\\PC{0,12}|-?[0-9]{0,20}",
     ) {
-        let mut settings = Vec::new();
-        if read_yaml(Path::new("x"), &yaml, &mut settings).is_ok()
+        if let Ok(mut settings) = read_yaml(Path::new("x"), &yaml)
             && read_environment([(variable, value.clone())], &mut settings).is_ok()
         {
             settings.push(RawSetting { name, value, origin: ConfigOrigin::CommandLine });

@@ -18,7 +18,7 @@ use crate::backup::testing::{OPTIONS, TestController};
 use crate::backup::{self, Backup, KeptBackup};
 use crate::keys;
 use crate::restore::{ReclaimRequest, RestoreRequest, first_image, reclaim};
-use crate::store::Operation;
+use crate::store::{ErrorKind, Operation};
 use crate::store::sim::Faults;
 use crate::test_cluster::{QUICK, TestCluster};
 use crate::test_leader::{

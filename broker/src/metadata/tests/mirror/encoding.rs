@@ -137,8 +137,8 @@ fn the_protection_of_a_mirror_needs_version_7_and_is_in_snapshots() {
     let mut cluster = cluster();
     let with = |copies_min_insync_replicas, requires_acls| {
         MirrorChange::SetSpec(MirrorSpec {
-            copies_min_insync_replicas,
             requires_acls,
+            copies_min_insync_replicas,
             ..spec()
         })
     };
