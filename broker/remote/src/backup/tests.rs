@@ -330,7 +330,8 @@ async fn a_request_does_not_wait_for_a_scheduled_backup_that_is_stuck() {
         .now(Some(timeout))
         .await
         .expect("a backup");
-    assert_eq!(started.elapsed(), timeout);
+    let verification = Duration::from_millis(50);
+    assert_eq!(started.elapsed(), timeout + verification);
     assert_eq!(new.backup.behind[0].reason, "a transaction is open");
 }
 

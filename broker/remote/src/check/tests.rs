@@ -18,8 +18,8 @@ use crate::backup::testing::{OPTIONS, TestController};
 use crate::backup::{self, Backup, KeptBackup};
 use crate::keys;
 use crate::restore::{ReclaimRequest, RestoreRequest, first_image, reclaim};
-use crate::store::{ErrorKind, Operation};
 use crate::store::sim::Faults;
+use crate::store::{ErrorKind, Operation};
 use crate::test_cluster::{QUICK, TestCluster};
 use crate::test_leader::{
     LeaderSetup, append, append_in_transaction, end_transaction, local, pass, records,

@@ -105,7 +105,9 @@ async fn the_manifests_of_idle_partitions_are_not_read_in_each_round() {
     let before = gets();
     assert!(before > 100, "the first round reads them");
     sleep(Duration::from_hours(1)).await;
-    assert!(gets() - before < 50, "{} requests", gets() - before);
+    // Each of the 12 backups reads the timeline, and verifies the store around its put.
+    let requests = gets() - before - 12 * 4;
+    assert!(requests < 50, "{requests} requests");
 }
 
 #[tokio::test(start_paused = true)]

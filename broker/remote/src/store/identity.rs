@@ -20,7 +20,7 @@ const MIN_INTERVAL: Duration = Duration::from_millis(50);
 /// A request needs no verification before it if the store was seen this recently.
 const RECENT: Duration = Duration::from_millis(500);
 /// A store that was not seen for longer may have been away, and have come back.
-const MAX_UNSEEN: Duration = Duration::from_secs(1);
+pub(super) const MAX_UNSEEN: Duration = Duration::from_secs(1);
 
 /// Tells the intended store from any other.
 #[async_trait]
@@ -82,15 +82,6 @@ impl Verifier {
         let mut state = self.state.lock();
         state.seen = state.seen.max(Some(time));
     }
-
-    /// Returns when the store was last seen, after verifying it unless that was a moment ago.
-    async fn verify_unless_recent(self: &Arc<Self>) -> Result<Instant, Failure> {
-        let seen = self.state.lock().seen;
-        match seen.filter(|it| it.elapsed() <= RECENT) {
-            Some(seen) => Ok(seen),
-            None => self.verify().await,
-        }
-    }
 }
 
 impl Store {
@@ -112,22 +103,35 @@ impl Store {
         }
     }
 
-    /// Sends a request between two signs of the intended store. Also returns whether these were so far
-    /// apart that it may have gone elsewhere all the same.
-    pub(super) async fn verified<T>(
+    /// Verifies the store before a request, unless it was seen a moment ago. Returns when it was seen.
+    pub(super) async fn verify_before(
         &self,
         operation: Operation,
         key: &str,
-        request: impl Future<Output = Result<T, StoreError>>,
-    ) -> Result<(T, bool), StoreError> {
+    ) -> Result<Option<Instant>, StoreError> {
         let Some(verifier) = &self.verifier else {
-            return Ok((request.await?, false));
+            return Ok(None);
         };
-        let failed = |failure| self.error(operation, key, failure);
-        let seen = verifier.verify_unless_recent().await.map_err(failed)?;
-        let answer = request.await?;
-        verifier.verify().await.map_err(failed)?;
-        Ok((answer, seen.elapsed() > MAX_UNSEEN))
+        let seen = verifier.state.lock().seen;
+        match seen.filter(|it| it.elapsed() <= RECENT) {
+            None => self.verify(operation, key).await,
+            recent => Ok(recent),
+        }
+    }
+
+    /// Verifies the store now, for this request. Returns when that began.
+    pub(super) async fn verify(
+        &self,
+        operation: Operation,
+        key: &str,
+    ) -> Result<Option<Instant>, StoreError> {
+        let Some(verifier) = &self.verifier else {
+            return Ok(None);
+        };
+        let verified = verifier.verify().await;
+        verified
+            .map(Some)
+            .map_err(|failure| self.error(operation, key, failure))
     }
 
     /// Fails unless the store has an object that was just put, and is not empty.
@@ -156,9 +160,8 @@ impl Store {
                 verifier.note_seen(began);
                 bytes
             }
-            (Some(verifier), Err(error)) if error.kind == ErrorKind::NotFound => {
-                let failed = |failure| self.error(Operation::Get, key, failure);
-                verifier.verify().await.map_err(failed)?;
+            (Some(_), Err(error)) if error.kind == ErrorKind::NotFound => {
+                self.verify(Operation::Get, key).await?;
                 // The store may have come back just before the verification.
                 self.with_retries(Operation::Get, key, &request).await?
             }

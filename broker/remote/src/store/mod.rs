@@ -38,7 +38,7 @@ use self::cloud::CloudStore;
 use self::directory::DirectoryStore;
 pub use self::error::{ErrorKind, Failure, OpenError, Operation, StoreError};
 pub(crate) use self::identity::Identity;
-use self::identity::Verifier;
+use self::identity::{MAX_UNSEEN, Verifier};
 use self::shared::ChunkCache;
 
 /// The most keys that are deleted within one time-out.
@@ -171,9 +171,11 @@ impl Store {
     pub async fn put(&self, key: &str, chunks: Vec<Bytes>) -> Result<(), StoreError> {
         self.check_key(Operation::Put, key)?;
         let bytes = chunks.iter().map(Bytes::len).sum();
-        let request = self.attempt(Operation::Put, key, self.backend.put(key, chunks));
-        let ((), is_in_doubt) = self.verified(Operation::Put, key, request).await?;
-        if is_in_doubt && bytes > 0 {
+        let seen = self.verify_before(Operation::Put, key).await?;
+        self.attempt(Operation::Put, key, self.backend.put(key, chunks))
+            .await?;
+        self.verify(Operation::Put, key).await?;
+        if seen.is_some_and(|it| it.elapsed() > MAX_UNSEEN) && bytes > 0 {
             self.read_back(key).await?;
         }
         self.count_bytes(Operation::Put, bytes);
@@ -211,8 +213,13 @@ impl Store {
         }
         let (start_after, limit) = (start_after.unwrap_or_default(), self.options.page_size);
         let request = || self.backend.list(prefix, start_after, limit);
-        let request = self.with_retries(Operation::List, prefix, request);
-        Ok(self.verified(Operation::List, prefix, request).await?.0)
+        self.verify_before(Operation::List, prefix).await?;
+        let page = self.with_retries(Operation::List, prefix, request).await?;
+        // Otherwise the last page of the listing is verified.
+        if !page.has_more {
+            self.verify(Operation::List, prefix).await?;
+        }
+        Ok(page)
     }
 
     /// Returns all objects of [`Self::list_page`], and holds one page at a time. It ends after an
@@ -246,8 +253,9 @@ impl Store {
             self.check_key(Operation::Delete, key)?;
         }
         for batch in keys.chunks(DELETE_BATCH) {
-            let request = self.delete_batch(batch.to_vec());
-            self.verified(Operation::Delete, &batch[0], request).await?;
+            self.verify_before(Operation::Delete, &batch[0]).await?;
+            self.delete_batch(batch.to_vec()).await?;
+            self.verify(Operation::Delete, &batch[0]).await?;
         }
         Ok(())
     }
