@@ -6,11 +6,15 @@ import java.io.InputStreamReader;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.HashSet;
 import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.regex.Pattern;
 import org.apache.avro.AvroRuntimeException;
+import org.apache.avro.LogicalType;
+import org.apache.avro.LogicalTypes;
 import org.apache.avro.Schema;
 import org.apache.avro.SchemaCompatibility;
 import org.apache.avro.util.internal.Accessor;
@@ -20,6 +24,8 @@ import org.apache.avro.util.internal.Accessor;
  *
  * <p>A line of the input is [WRITER, READER] in JSON. Each is a list of texts: the references, and then the schema. A line
  * of the output is [WRITER'S CANONICAL TEXT, READER'S, COMPATIBLE], with null for what an invalid schema lacks.
+ *
+ * <p>The library's verdict ignores logical types. The registry differs on purpose, which {@link #keepsMeanings} adds.
  */
 public class AvroOracle {
   /** {"type":"Name"}, which means "Name". This version of the library refuses it, but stored schemas have it. */
@@ -103,6 +109,52 @@ public class AvroOracle {
 
   static boolean canRead(Schema original, Schema writer) {
     Schema reader = withValidDefaults(original, new IdentityHashMap<>());
-    return SchemaCompatibility.checkReaderWriterCompatibility(reader, writer).getResult().getIncompatibilities().isEmpty();
+    return SchemaCompatibility.checkReaderWriterCompatibility(reader, writer).getResult().getIncompatibilities().isEmpty()
+        && keepsMeanings(original, writer, new HashSet<>());
+  }
+
+  /** Whether each value arrives with its logical type. {@code seen} has the names of the pairs of records on the way. */
+  static boolean keepsMeanings(Schema reader, Schema writer, Set<List<String>> seen) {
+    if (writer.isUnion()) {
+      return writer.getTypes().stream().allMatch(branch -> keepsMeanings(reader, branch, seen));
+    }
+    if (reader.isUnion()) {
+      List<Schema> takers = reader.getTypes().stream().filter(branch -> takes(branch, writer)).toList();
+      var own = takers.stream().filter(branch -> branch.getFullName().equals(writer.getFullName())).findFirst();
+      return takers.isEmpty() || keepsMeanings(own.orElse(takers.getFirst()), writer, seen);
+    }
+    if (!takes(reader, writer)) {
+      return true;
+    }
+    return switch (reader.getType()) {
+      case ARRAY -> keepsMeanings(reader.getElementType(), writer.getElementType(), seen);
+      case MAP -> keepsMeanings(reader.getValueType(), writer.getValueType(), seen);
+      case RECORD -> !seen.add(List.of(reader.getFullName(), writer.getFullName()))
+          || reader.getFields().stream().allMatch(field -> {
+            Schema.Field source = SchemaCompatibility.lookupWriterField(writer, field);
+            return source == null || keepsMeanings(field.schema(), source.schema(), seen);
+          });
+      default -> keepsMeaning(reader.getLogicalType(), writer.getLogicalType());
+    };
+  }
+
+  /** Whether values of the writer's type go to the reader's, whatever they contain. */
+  static boolean takes(Schema reader, Schema writer) {
+    return switch (reader.getType()) {
+      case ARRAY, MAP -> reader.getType() == writer.getType();
+      case RECORD, ENUM, FIXED -> reader.getType() == writer.getType() && SchemaCompatibility.schemaNameEquals(reader, writer);
+      default -> SchemaCompatibility.checkReaderWriterCompatibility(reader, writer).getResult().getIncompatibilities().isEmpty();
+    };
+  }
+
+  static boolean keepsMeaning(LogicalType read, LogicalType written) {
+    if (read instanceof LogicalTypes.Decimal own && written instanceof LogicalTypes.Decimal other) {
+      return own.getScale() == other.getScale() && own.getPrecision() >= other.getPrecision();
+    }
+    if (read == null || written == null) {
+      LogicalType only = read == null ? written : read;
+      return only == null || !only.getName().endsWith("decimal");
+    }
+    return read.getName().equals(written.getName());
   }
 }

@@ -129,6 +129,7 @@ impl Level {
     /// violations against the latest version that has any, so none if the schema is compatible.
     ///
     /// An Avro default that does not fit its type is no violation where the latest version needs it too.
+    /// Neither is a change of meaning that the latest version has made already.
     pub fn check(self, new: &Schema, earlier: &[&Schema]) -> Vec<Violation> {
         let directions: &[Direction] = match self {
             Self::None => &[],

@@ -22,6 +22,7 @@ mod identity;
 mod json;
 mod json_schema;
 mod limits;
+mod meaning;
 mod metadata;
 mod protobuf;
 mod rest;

@@ -190,6 +190,39 @@ impl Schema {
 
     /// Why this schema, as the reader, can't read all records of `writer`. Empty if it can.
     pub fn incompatibilities(&self, writer: &Self) -> Vec<Reason> {
+        let mut reasons = self.mismatches(writer);
+        self.add_changes_of_meaning(writer, &[], &mut reasons);
+        reasons
+    }
+
+    /// Those [incompatibilities](Self::incompatibilities) that no reader notices, such as another scale of a
+    /// decimal or another unit of time.
+    pub fn changes_of_meaning(&self, writer: &Self) -> Result<Vec<Reason>> {
+        let reasons = match (&self.parsed, &writer.parsed) {
+            (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.changes_of_meaning(writer)?,
+            (Parsed::Json(reader), Parsed::Json(writer)) => reader.changes_of_meaning(writer)?,
+            // Protobuf's decimals and times are messages that carry their scale and their unit.
+            _ => Reasons::default(),
+        };
+        Ok(reasons.0)
+    }
+
+    fn add_changes_of_meaning(
+        &self,
+        writer: &Self,
+        accepted: &[Reason],
+        reasons: &mut Vec<Reason>,
+    ) {
+        match self.changes_of_meaning(writer) {
+            Ok(changes) => reasons.extend(changes.into_iter().filter(|it| !accepted.contains(it))),
+            Err(error) if reasons.is_empty() => *reasons = undecided(&error).0,
+            // The schemas are incompatible whatever the result would be.
+            Err(_) => {}
+        }
+    }
+
+    /// Why the reader fails at some records.
+    fn mismatches(&self, writer: &Self) -> Vec<Reason> {
         let reasons = match (&self.parsed, &writer.parsed) {
             (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.compare(writer),
             (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => reader.compare(writer),
@@ -203,20 +236,28 @@ impl Schema {
         reasons.unwrap_or_else(|error| undecided(&error)).0
     }
 
-    /// The same, without the Avro defaults that fail an `accepted` pair of a reader and a writer too.
+    /// The incompatibilities without the Avro defaults and the changes of meaning that an `accepted` pair of a
+    /// reader and a writer has too.
     pub(crate) fn new_incompatibilities(&self, writer: &Self, accepted: [&Self; 2]) -> Vec<Reason> {
-        match [self, writer, accepted[0], accepted[1]].map(|schema| &schema.parsed) {
-            [
-                Parsed::Avro(reader),
-                Parsed::Avro(writer),
-                Parsed::Avro(a),
-                Parsed::Avro(b),
-            ] => {
-                let reasons = reader.compare_after(writer, [a, b]);
-                reasons.unwrap_or_else(|error| undecided(&error)).0
-            }
-            _ => self.incompatibilities(writer),
-        }
+        let mut reasons =
+            match [self, writer, accepted[0], accepted[1]].map(|schema| &schema.parsed) {
+                [
+                    Parsed::Avro(reader),
+                    Parsed::Avro(writer),
+                    Parsed::Avro(a),
+                    Parsed::Avro(b),
+                ] => {
+                    let reasons = reader.compare_after(writer, [a, b]);
+                    reasons.unwrap_or_else(|error| undecided(&error)).0
+                }
+                _ => self.mismatches(writer),
+            };
+        // If that pair can't be compared, it excuses nothing.
+        let stored = accepted[0]
+            .changes_of_meaning(accepted[1])
+            .unwrap_or_default();
+        self.add_changes_of_meaning(writer, &stored, &mut reasons);
+        reasons
     }
 
     /// Converts a record that was written with this schema to JSON without white space.

@@ -409,6 +409,34 @@ fn a_file_that_may_be_misread_gets_a_warning() {
 }
 
 #[test]
+fn another_scale_is_refused_and_the_audit_lists_a_stored_one() {
+    let registry = Registry::start();
+    let price = |scale: u8| {
+        json!({"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": scale})
+            .to_string()
+    };
+    registry.register("price", "1.avsc", price(2));
+    let register = format!(
+        "schema register price {}",
+        registry.file("2.avsc", price(4))
+    );
+    let cause = "the reader has a decimal with scale 4, the writer a decimal with scale 2";
+    assert_fails(&registry.run(&register, ""), 1, &[cause]);
+
+    registry.json("schema config price --set NONE");
+    registry.json(&register);
+    let audit = registry.run("schema audit", "");
+    assert_fails(&audit, 1, &["1 problem "]);
+    let entry = "id 2 in price:2 misreads the records of version 1";
+    assert!(
+        audit.stdout.starts_with(entry) && audit.stdout.contains(cause),
+        "{audit:?}"
+    );
+    registry.json("schema delete price:1");
+    registry.json("schema audit");
+}
+
+#[test]
 fn the_audit_names_an_id_once_and_passes_after_the_repair() {
     let registry = Registry::start();
     for subject in ["a", "b"] {

@@ -6,7 +6,7 @@ use chronik_client::schema_registry::{
     Config, RegistryClient, RegistryError, SchemaText, SubjectVersion,
 };
 use chronik_schema::setting::{self, GLOBAL_CONTEXT, Support, support};
-use chronik_schema::{Format, MAX_REFERENCES, MAX_SCHEMA_BYTES, is_blank};
+use chronik_schema::{Format, MAX_REFERENCES, MAX_SCHEMA_BYTES, Schema, is_blank};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -102,6 +102,41 @@ pub(super) async fn find(
         if !predicates.is_empty() {
             problems.push(Problem::of_id(id, &versions, &predicates.join("; it ")));
         }
+    }
+    problems.extend(of_meanings(registry, contents).await?);
+    Ok(problems)
+}
+
+/// The versions that give the values of the one before them another meaning. Softly deleted versions don't count,
+/// so that the problem can be ended.
+async fn of_meanings(
+    registry: &RegistryClient,
+    contents: &Contents,
+) -> Result<Vec<Problem>, RegistryError> {
+    let (mut problems, mut previous) = (Vec::new(), None::<(&SubjectVersion, Schema)>);
+    for stored in contents.versions.values() {
+        let version = &stored.version;
+        if stored.is_deleted || unsupported(version).is_some() {
+            continue;
+        }
+        // One that can't be parsed is a problem of its own.
+        let Ok(schema) = parse(registry, &version.schema).await? else {
+            continue;
+        };
+        if let Some((old, writer)) = previous.filter(|(old, _)| old.subject == version.subject) {
+            let number = old.version;
+            let predicate = match schema.changes_of_meaning(&writer) {
+                Ok(reasons) if reasons.is_empty() => None,
+                Ok(reasons) => Some(format!(
+                    "misreads the records of version {number}: {}. Read them with their own schema, and delete \
+                     version {number} softly once none is left",
+                    Vec::from_iter(reasons.iter().map(ToString::to_string)).join("; ")
+                )),
+                Err(why) => Some(format!("can't be compared with version {number}: {why}")),
+            };
+            problems.extend(predicate.map(|it| Problem::of_id(version.id, &[stored], &it)));
+        }
+        previous = Some((version, schema));
     }
     Ok(problems)
 }

@@ -196,7 +196,7 @@ fn mismatch(read: &Type, written: &Type) -> Reasons {
 }
 
 /// Whether the kinds are the same, or the writer's can be promoted to the reader's.
-fn is_promotable(read: &Kind, written: &Kind) -> bool {
+pub(super) fn is_promotable(read: &Kind, written: &Kind) -> bool {
     read.name() == written.name()
         || matches!(
             (read, written),
@@ -210,7 +210,7 @@ fn is_promotable(read: &Kind, written: &Kind) -> bool {
 
 /// The namespace matters only in an alias. As in Java, a type with a namespace can't be an alias of one
 /// without.
-fn names_match(read: &Type, written: &Type) -> bool {
+pub(super) fn names_match(read: &Type, written: &Type) -> bool {
     let (Some(read), Some(written)) = (&read.named, &written.named) else {
         return true;
     };

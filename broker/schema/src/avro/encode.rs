@@ -76,6 +76,11 @@ impl Encoder<'_> {
             (Kind::Int | Kind::Long, _) => {
                 let number = match (encoded.logical, value) {
                     (Some(Logical::Clock(clock)), Json::String(_)) => clock.write(value)?,
+                    (Some(Logical::Clock(clock)), _) if !self.is_default => {
+                        let count = value.as_integer().ok_or_else(mismatch)?;
+                        clock.check_count(count)?;
+                        count
+                    }
                     _ => value.as_integer().ok_or_else(mismatch)?,
                 };
                 if matches!(encoded.kind, Kind::Int) && i32::try_from(number).is_err() {

@@ -1,16 +1,32 @@
 //! Avro's logical types, and their readable form in JSON.
 
+use std::ops::Range;
+
 use jiff::civil::{Date, DateTime, Time};
 use uuid::Uuid;
 
 use super::{Kind, Type};
 use crate::calendar;
 use crate::decimal::{self, Decimal};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::json::Json;
 
 const DAY_NANOS: i128 = 86_400_000_000_000;
 const DURATION_PARTS: [&str; 3] = ["months", "days", "millis"];
+/// The years 1979 to 2286, in seconds. No two units have a count in common in this range.
+const LIKELY_SECONDS: Range<i128> = 300_000_000..10_000_000_000;
+const UNITS: [(&str, i128); 4] = [
+    ("seconds", 1_000_000_000),
+    ("milliseconds", 1_000_000),
+    ("microseconds", 1000),
+    ("nanoseconds", 1),
+];
+/// As days, numbers of six to eight digits are after the year 2243.
+const DATE_DIGITS: Range<i64> = 100_000..100_000_000;
+/// 9999-12-31, which often stands for "no end".
+const LAST_DAY: i64 = 2_932_896;
+/// Databases write infinity as a number of days from here on.
+const INFINITE_DAYS: i64 = 2_140_000_000;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Logical {
@@ -59,6 +75,28 @@ impl Logical {
             ("local-timestamp-micros", Kind::Long) => clock(Form::LocalTimestamp, 1000),
             ("local-timestamp-nanos", Kind::Long) => clock(Form::LocalTimestamp, 1),
             _ => None,
+        }
+    }
+
+    /// The value of `logicalType`.
+    pub(super) fn name(self) -> &'static str {
+        let Self::Clock(Clock { form, unit_nanos }) = self else {
+            return match self {
+                Self::Uuid => "uuid",
+                Self::Duration => "duration",
+                _ => "decimal",
+            };
+        };
+        match (form, unit_nanos) {
+            (Form::Date, _) => "date",
+            (Form::Time, 1000) => "time-micros",
+            (Form::Time, _) => "time-millis",
+            (Form::Timestamp, 1) => "timestamp-nanos",
+            (Form::Timestamp, 1000) => "timestamp-micros",
+            (Form::Timestamp, _) => "timestamp-millis",
+            (Form::LocalTimestamp, 1) => "local-timestamp-nanos",
+            (Form::LocalTimestamp, 1000) => "local-timestamp-micros",
+            (Form::LocalTimestamp, _) => "local-timestamp-millis",
         }
     }
 
@@ -138,19 +176,51 @@ impl Clock {
         let nanos = value.as_str().and_then(|text| self.nanos(text));
         let nanos = nanos.filter(|nanos| nanos % self.unit_nanos == 0);
         let count = nanos.and_then(|nanos| i64::try_from(nanos / self.unit_nanos).ok());
-        count.ok_or_else(|| {
-            let fraction = match self.unit_nanos {
-                1 => "123456789",
-                1000 => "123456",
-                _ => "123",
-            };
-            value.instead_of(&match self.form {
-                Form::Date => "a date such as 2024-12-31".to_owned(),
-                Form::Time => format!("a time such as 23:59:00.{fraction}"),
-                Form::Timestamp => format!("a time such as 2024-12-31T23:59:00.{fraction}Z"),
-                Form::LocalTimestamp => format!("a time such as 2024-12-31T23:59:00.{fraction}"),
-            })
-        })
+        count.ok_or_else(|| value.instead_of(&self.example()))
+    }
+
+    /// Refuses a count that is more likely the digits of a date, or a time in another unit.
+    pub(super) fn check_count(self, count: i64) -> Result<()> {
+        let is_digits = match self.form {
+            Form::Time => return Ok(()),
+            // The largest number is a common way to say "no end".
+            _ if count == i64::MAX => return Ok(()),
+            Form::Date if count >= INFINITE_DAYS => return Ok(()),
+            Form::Date => DATE_DIGITS.contains(&count) && count != LAST_DAY,
+            Form::Timestamp | Form::LocalTimestamp => has_digits_of_date(count),
+        };
+        let is_likely =
+            |nanos: i128| LIKELY_SECONDS.contains(&(i128::from(count) * nanos / 1_000_000_000));
+        let other_unit = UNITS
+            .into_iter()
+            .find(|&(_, nanos)| nanos != self.unit_nanos && is_likely(nanos));
+        let guess = match other_unit {
+            _ if is_digits => "the digits of a date",
+            Some((unit, _)) => unit,
+            None => return Ok(()),
+        };
+        let own_unit = UNITS
+            .into_iter()
+            .find(|&(_, nanos)| nanos == self.unit_nanos);
+        Err(Error::invalid(format!(
+            "{count} looks like {guess}, but the schema counts {} since 1970; write {} in quotes",
+            own_unit.map_or("days", |(unit, _)| unit),
+            self.example()
+        )))
+    }
+
+    fn example(self) -> String {
+        let fraction = match self.unit_nanos {
+            1 => "123456789",
+            1000 => "123456",
+            _ => "123",
+        };
+        match self.form {
+            Form::Date => "a date such as 2024-12-31".to_owned(),
+            Form::Time => format!("a time such as 23:59:00.{fraction}"),
+            Form::Timestamp => format!("a time such as 2024-12-31T23:59:00.{fraction}Z"),
+            Form::LocalTimestamp => format!("a time such as 2024-12-31T23:59:00.{fraction}"),
+        }
     }
 
     fn nanos(self, text: &str) -> Option<i128> {
@@ -163,4 +233,18 @@ impl Clock {
         };
         Some(calendar::nanos(civil))
     }
+}
+
+/// Whether a number reads as `YYYYMMDD` or `YYYYMMDDhhmmss` in the years 1900 to 2099.
+fn has_digits_of_date(number: i64) -> bool {
+    let is_date = |it: i64| {
+        (1900..2100).contains(&(it / 10_000))
+            && Date::new(
+                (it / 10_000) as i16,
+                (it / 100 % 100) as i8,
+                (it % 100) as i8,
+            )
+            .is_ok()
+    };
+    is_date(number) || is_date(number / 1_000_000)
 }

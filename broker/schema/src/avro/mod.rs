@@ -1,11 +1,13 @@
 //! Avro. What is valid, the canonical text and the verdicts are those of Apache Avro's Java library, which
-//! `tests/schema/run` checks. But a default that does not fit its type does not count for a verdict.
+//! `tests/schema/run` checks. But a default that does not fit its type does not count for a verdict, and a
+//! logical type that changes the meaning of values does.
 
 mod compare;
 mod decode;
 mod default;
 mod encode;
 mod logical;
+mod meanings;
 mod parse;
 mod print;
 

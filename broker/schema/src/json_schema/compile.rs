@@ -12,6 +12,7 @@ use crate::decimal::Decimal;
 use crate::error::{Error, Result, brief};
 use crate::json::{Json, Members};
 use crate::limits::Budget;
+use crate::meaning::Meaning;
 use crate::schema::Resolved;
 
 impl JsonSchema {
@@ -80,6 +81,9 @@ impl<'a> Compiler<'a> {
     fn keywords(&mut self, members: &'a Members) -> Result<()> {
         let draft = self.place.draft;
         let is_only_reference = draft <= Draft::V7 && members.contains_key("$ref");
+        let title = members.get("title").and_then(Json::as_str);
+        self.node.meaning =
+            title.and_then(|it| Meaning::of_connect(it, members.get("connect.parameters")));
         // Later keywords rely on this order, in which `unevaluated…` come last.
         let mut keywords = Vec::from_iter(members);
         keywords.sort_unstable_by_key(|&(key, _)| (key.starts_with("unevaluated"), key));

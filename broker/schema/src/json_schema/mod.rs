@@ -15,6 +15,7 @@ use indexmap::{IndexMap, IndexSet};
 
 use crate::decimal::Decimal;
 use crate::json::Json;
+use crate::meaning::Meaning;
 
 /// An index of [`JsonSchema::nodes`].
 type Id = usize;
@@ -35,6 +36,8 @@ struct Node {
     children: Vec<Id>,
     /// A keyword whose meaning is not implemented.
     unsupported: Option<Box<str>>,
+    /// A logical type of Kafka Connect, whose converter names it in `title`. It restricts no value.
+    meaning: Option<Meaning>,
 
     types: Types,
     /// `enum` and `const`, by [`Json::identity`].
@@ -87,6 +90,11 @@ struct Unevaluated {
 impl Node {
     fn item(&self, index: usize) -> Option<Id> {
         self.prefix_items.get(index).copied().or(self.items)
+    }
+
+    /// Why a reader with this schema would take the values of that one for something else.
+    fn conflict(&self, written: &Self) -> Option<String> {
+        self.meaning?.conflict(written.meaning?)
     }
 
     /// The subschemas that apply to the value itself, and not to a part of it.

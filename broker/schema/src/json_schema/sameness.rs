@@ -11,14 +11,20 @@ use crate::limits::Budget;
 pub(super) struct Sameness<'a> {
     reader: &'a JsonSchema,
     writer: &'a JsonSchema,
+    heeds_meanings: bool,
     known: HashMap<(Id, Id), bool>,
 }
 
 impl<'a> Sameness<'a> {
-    pub(super) fn new(reader: &'a JsonSchema, writer: &'a JsonSchema) -> Self {
+    pub(super) fn new(
+        reader: &'a JsonSchema,
+        writer: &'a JsonSchema,
+        heeds_meanings: bool,
+    ) -> Self {
         Self {
             reader,
             writer,
+            heeds_meanings,
             known: HashMap::new(),
         }
     }
@@ -32,7 +38,9 @@ impl<'a> Sameness<'a> {
             budget.spend(1 + read.shape.len().min(written.shape.len()) / 256)?;
             match self.known.get(&pair) {
                 Some(true) => {}
-                None if read.shape == written.shape => {
+                None if read.shape == written.shape
+                    && !(self.heeds_meanings && read.conflict(written).is_some()) =>
+                {
                     budget.spend(read.children.len())?;
                     for (&read, &written) in read.children.iter().zip(&written.children) {
                         reached.entry((read, written)).or_insert(Some(next));

@@ -33,11 +33,30 @@ const DEFAULTS: [&str; 7] = [
     r#","default":{"b":[],"a":9223372036854775807}"#,
     r#","default":[1e7,0.001,123456789012345678901234567890]"#,
 ];
-const LOGICAL: [&str; 4] = [
-    r#"{"logicalType":"date","type":"int"}"#,
-    r#"{"type":"long","logicalType":"timestamp-millis"}"#,
-    r#"{"type":"bytes","scale":2,"precision":9,"logicalType":"decimal"}"#,
-    r#"{"type":"string","avro.java.string":"String","name":"ignored"}"#,
+/// The logical types of `int`, `long`, `bytes` and `string`.
+const LOGICAL: [&[&str]; 4] = [
+    &[
+        r#"{"logicalType":"date","type":"int"}"#,
+        r#"{"type":"int","logicalType":"time-millis"}"#,
+        r#"{"type":"int","logicalType":"timestamp-millis"}"#,
+    ],
+    &[
+        r#"{"type":"long","logicalType":"timestamp-millis"}"#,
+        r#"{"type":"long","logicalType":"timestamp-micros"}"#,
+        r#"{"type":"long","logicalType":"local-timestamp-millis"}"#,
+        r#"{"type":"long","logicalType":"time-micros"}"#,
+    ],
+    &[
+        r#"{"type":"bytes","scale":2,"precision":9,"logicalType":"decimal"}"#,
+        r#"{"type":"bytes","scale":2,"precision":12,"logicalType":"decimal"}"#,
+        r#"{"type":"bytes","precision":9,"logicalType":"decimal"}"#,
+        r#"{"type":"bytes","scale":10,"precision":9,"logicalType":"decimal"}"#,
+        r#"{"type":"bytes","logicalType":"big-decimal"}"#,
+    ],
+    &[
+        r#"{"type":"string","avro.java.string":"String","name":"ignored"}"#,
+        r#"{"type":"string","logicalType":"uuid"}"#,
+    ],
 ];
 
 #[derive(Default)]
@@ -80,7 +99,7 @@ impl Generator {
                 let index = dice.roll(4);
                 (
                     ["int", "long", "bytes", "string"][index],
-                    LOGICAL[index].to_owned(),
+                    dice.pick(LOGICAL[index]).to_owned(),
                 )
             }
             7 | 8 => {
@@ -237,15 +256,19 @@ fn canonical_and_normalized_texts_are_stable_and_mean_the_same() {
 fn verdicts_and_canonical_texts_equal_those_of_java() {
     let variable = |name| std::env::var(name).expect("tests/schema/run sets it");
     let (mut cases, mut compatible, mut incompatible) = (Vec::new(), 0, 0);
+    let mut with_other_meaning = 0;
     for seed in seeds(0).start.. {
         let pair = Dice::pair(seed, [0.01, 0.03, 0.1][seed as usize % 3]).map(generate);
         let [writer, reader] = [parse(&pair[0]), parse(&pair[1])];
         let verdict = reader.as_ref().zip(writer.as_ref());
+        let changes = verdict.map(|(reader, writer)| reader.changes_of_meaning(writer).unwrap());
+        let keeps_meanings = changes.map(|it| it.is_empty());
         let verdict = verdict.map(|(reader, writer)| reader.incompatibilities(writer).is_empty());
         let texts = [&writer, &reader].map(|schema| schema.as_ref().map(Schema::canonical));
         if pair[0] != pair[1] {
             compatible += usize::from(verdict == Some(true));
             incompatible += usize::from(verdict == Some(false));
+            with_other_meaning += usize::from(keeps_meanings == Some(false));
             cases.push((json!(pair), json!([texts[0], texts[1], verdict])));
         }
         if compatible + incompatible == 10_000 {
@@ -275,8 +298,9 @@ fn verdicts_and_canonical_texts_equal_those_of_java() {
     differences.sort_by_key(String::len);
     let invalid = cases.len() - compatible - incompatible;
     println!(
-        "{compatible} compatible pairs, {incompatible} incompatible, {invalid} with an invalid schema"
+        "{compatible} compatible pairs, {incompatible} incompatible ({with_other_meaning} with another meaning), {invalid} with an invalid schema"
     );
+    assert!(with_other_meaning > 0);
     let shortest = differences[..differences.len().min(5)].join("\n\n");
     assert!(
         differences.is_empty(),

@@ -13,6 +13,7 @@ mod json_references;
 mod json_unevaluated;
 mod lenient;
 mod line_ends;
+mod meanings;
 mod message_indexes;
 mod protobuf_leniency;
 mod protobuf_pairs;

@@ -26,20 +26,41 @@ use crate::limits::Budget;
 
 impl JsonSchema {
     pub(crate) fn compare(&self, writer: &Self) -> Result<Reasons> {
-        let reasons = self.compare_as(writer, self.is_lenient)?;
+        self.compare_by_policy(writer, false)
+    }
+
+    /// The reasons that there are only if logical types count. Which schemas of the two sides describe the same
+    /// values is known only to the whole comparison.
+    pub(crate) fn changes_of_meaning(&self, writer: &Self) -> Result<Reasons> {
+        let has_meanings = |it: &Self| it.nodes.iter().any(|node| node.meaning.is_some());
+        if !has_meanings(self) || !has_meanings(writer) {
+            return Ok(Reasons::default());
+        }
+        let mut reasons = self.compare_by_policy(writer, true)?;
+        if !reasons.is_empty() {
+            let others = self.compare(writer)?;
+            reasons.0.retain(|it| !others.0.contains(it));
+        }
+        Ok(reasons)
+    }
+
+    fn compare_by_policy(&self, writer: &Self, heeds_meanings: bool) -> Result<Reasons> {
+        let compare = |is_lenient| self.compare_as(writer, is_lenient, heeds_meanings);
+        let reasons = compare(self.is_lenient)?;
         // The lenient policy has fewer ways to pair branches, but must allow all that the strict one does.
-        if self.is_lenient && !reasons.is_empty() && self.compare_as(writer, false)?.is_empty() {
+        if self.is_lenient && !reasons.is_empty() && compare(false)?.is_empty() {
             return Ok(Reasons::default());
         }
         Ok(reasons)
     }
 
-    fn compare_as(&self, writer: &Self, is_lenient: bool) -> Result<Reasons> {
+    fn compare_as(&self, writer: &Self, is_lenient: bool, heeds_meanings: bool) -> Result<Reasons> {
         let mut comparison = Comparison {
             reader: self,
             is_lenient,
+            heeds_meanings,
             validator: Validator::new(),
-            sameness: Sameness::new(self, writer),
+            sameness: Sameness::new(self, writer, heeds_meanings),
             assumed: IndexSet::new(),
             failed: HashMap::new(),
             unpaired: HashSet::new(),
@@ -52,6 +73,7 @@ impl JsonSchema {
 struct Comparison<'a> {
     reader: &'a JsonSchema,
     is_lenient: bool,
+    heeds_meanings: bool,
     validator: Validator<'a>,
     sameness: Sameness<'a>,
     /// The pairs that are compatible if those are that are still being compared.
@@ -188,6 +210,11 @@ impl<'a> Comparison<'a> {
             return Ok(reasons);
         }
         let mut reasons = self.by_type(read, written, depth)?;
+        if self.heeds_meanings
+            && let Some(cause) = written.nodes().find_map(|node| read.conflict(node))
+        {
+            reasons.add("", cause);
+        }
         for &id in &read.all_of {
             self.part("", id, written, &mut reasons, depth)?;
         }
