@@ -23,7 +23,7 @@ use kafka_wire_core::{ApiVersion, DecodeLimits, StrBytes};
 
 use super::assignor::{Assignment, assign_ranges};
 use super::error::check;
-use super::offsets::TopicPartition;
+use super::offsets::Positions;
 use super::retry::{RETRY_PAUSE, retry};
 use super::{ClientError, NetworkClient, admin};
 
@@ -222,22 +222,16 @@ impl GroupMember {
     }
 
     /// The group's committed offsets of these partitions. Partitions without one are missing.
-    pub async fn committed(
-        &self,
-        assignment: &Assignment,
-    ) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
+    pub async fn committed(&self, assignment: &Assignment) -> Result<Positions, ClientError> {
         retry(&self.client, || {
-            admin::committed_offsets(&self.client, &self.group, Some(assignment))
+            admin::committed_positions(&self.client, &self.group, Some(assignment))
         })
         .await
     }
 
     /// Commits offsets. Returns `false` if the group is rebalancing, because the partitions may
     /// belong to other members then.
-    pub async fn commit(
-        &self,
-        offsets: &BTreeMap<TopicPartition, i64>,
-    ) -> Result<bool, ClientError> {
+    pub async fn commit(&self, offsets: &Positions) -> Result<bool, ClientError> {
         if offsets.is_empty() {
             return Ok(true);
         }

@@ -16,6 +16,39 @@ use super::{BrokerConnection, ClientError, NetworkClient};
 /// topic's id.
 pub type TopicPartition = (String, i32);
 
+/// Where a consumer is in a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Position {
+    pub offset: i64,
+    /// The leader epoch of the log at this offset, if it is known. It tells the offset from the same one
+    /// after a truncation.
+    pub epoch: Option<i32>,
+}
+
+pub type Positions = BTreeMap<TopicPartition, Position>;
+
+impl Position {
+    /// From the fields of a response, where a negative epoch is unknown.
+    pub(crate) fn new(offset: i64, epoch: i32) -> Self {
+        let epoch = (epoch >= 0).then_some(epoch);
+        Self { offset, epoch }
+    }
+}
+
+impl From<i64> for Position {
+    fn from(offset: i64) -> Self {
+        Self {
+            offset,
+            epoch: None,
+        }
+    }
+}
+
+pub fn without_epochs(positions: &Positions) -> BTreeMap<TopicPartition, i64> {
+    let positions = positions.iter();
+    positions.map(|(id, it)| (id.clone(), it.offset)).collect()
+}
+
 /// Which offset of a partition to list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OffsetSpec {
@@ -69,29 +102,31 @@ pub async fn list_visible_offsets(
     spec: OffsetSpec,
     isolation: IsolationLevel,
 ) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
-    let mut offsets = retry(client, || {
-        send_list_offsets(client, partitions, spec, isolation, Leaderless::Fail)
-    })
-    .await?;
-    // A broker answers −1 if no record is as new as the timestamp.
-    let without_record: Vec<TopicPartition> = offsets
-        .iter()
-        .filter(|(_, offset)| **offset < 0)
-        .map(|(partition, _)| partition.clone())
-        .collect();
-    if !without_record.is_empty() {
-        let ends = retry(client, || {
-            send_list_offsets(
-                client,
-                &without_record,
-                OffsetSpec::Latest,
-                isolation,
-                Leaderless::Fail,
-            )
-        });
-        offsets.extend(ends.await?);
+    let positions = list_positions(client, partitions, spec, isolation).await?;
+    Ok(without_epochs(&positions))
+}
+
+/// Like `list_visible_offsets`, with the leader epochs.
+pub(crate) async fn list_positions(
+    client: &Arc<NetworkClient>,
+    partitions: &[TopicPartition],
+    spec: OffsetSpec,
+    isolation: IsolationLevel,
+) -> Result<Positions, ClientError> {
+    let list = |spec| {
+        retry(client, move || {
+            send_list_offsets(client, partitions, spec, isolation, Leaderless::Fail)
+        })
+    };
+    if matches!(spec, OffsetSpec::Earliest | OffsetSpec::Latest) {
+        return list(spec).await;
     }
-    Ok(offsets)
+    // A broker answers −1 if no record is as new as the timestamp. An end that is listed after that
+    // answer could be behind such a record.
+    let mut positions = list(OffsetSpec::Latest).await?;
+    let found = list(spec).await?.into_iter();
+    positions.extend(found.filter(|(_, it)| it.offset >= 0));
+    Ok(positions)
 }
 
 /// Like `list_offsets`, but leaves out partitions without a leader.
@@ -110,6 +145,7 @@ pub async fn list_offsets_of_led(
         )
     })
     .await
+    .map(|it| without_epochs(&it))
 }
 
 /// Lists the last stable offsets, and leaves out partitions without a leader.
@@ -122,6 +158,7 @@ pub async fn list_stable_offsets_of_led(
         send_list_offsets(client, partitions, spec, isolation, Leaderless::Skip)
     })
     .await
+    .map(|it| without_epochs(&it))
 }
 
 /// What to do about partitions without a leader.
@@ -138,7 +175,7 @@ async fn send_list_offsets(
     spec: OffsetSpec,
     isolation: IsolationLevel,
     leaderless: Leaderless,
-) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
+) -> Result<Positions, ClientError> {
     let mut by_leader: BTreeMap<i32, BTreeMap<&str, Vec<i32>>> = BTreeMap::new();
     let mut leaders: HashMap<&str, HashMap<i32, i32>> = HashMap::new();
     for (topic, partition) in partitions {
@@ -181,7 +218,7 @@ async fn send_list_offsets(
                     None,
                 )?;
                 let id = (name.to_owned(), partition.partition_index);
-                offsets.insert(id, partition.offset);
+                offsets.insert(id, Position::new(partition.offset, partition.leader_epoch));
             }
         }
     }

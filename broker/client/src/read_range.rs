@@ -6,7 +6,9 @@ use std::sync::Arc;
 use chronik_protocol::ErrorCode;
 
 use super::consumer::Consumer;
-use super::offsets::{IsolationLevel, OffsetSpec, TopicPartition, list_visible_offsets};
+use super::offsets::{
+    IsolationLevel, OffsetSpec, Positions, TopicPartition, list_positions, list_visible_offsets,
+};
 use super::{ClientError, NetworkClient};
 
 /// An offset for each partition.
@@ -22,16 +24,6 @@ pub enum Start {
     Last(u32),
 }
 
-impl Start {
-    /// Where to continue if the records at a consumer's position are deleted.
-    pub fn offset_reset(self) -> OffsetSpec {
-        match self {
-            Self::At(spec) => spec,
-            Self::Offset(_) | Self::Last(_) => OffsetSpec::Earliest,
-        }
-    }
-}
-
 /// Where to stop in each partition. No end is after the last record that exists now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum End {
@@ -43,15 +35,19 @@ pub enum End {
 }
 
 /// The first offset to read in each partition. An offset after a partition's end is an error.
-pub async fn start_offsets(
+pub async fn start_positions(
     client: &Arc<NetworkClient>,
     partitions: &[TopicPartition],
     start: Start,
     isolation: IsolationLevel,
-) -> Result<Offsets, ClientError> {
+) -> Result<Positions, ClientError> {
     let list = |spec, isolation| list_visible_offsets(client, partitions, spec, isolation);
-    match start {
-        Start::At(spec) => list(spec, isolation).await,
+    let offsets = match start {
+        // Otherwise a time after an open transaction would give that transaction's first offset.
+        Start::At(spec @ OffsetSpec::Timestamp(_)) => {
+            return list_positions(client, partitions, spec, IsolationLevel::ReadUncommitted).await;
+        }
+        Start::At(spec) => return list_positions(client, partitions, spec, isolation).await,
         Start::Offset(offset) => {
             let ends = list(OffsetSpec::Latest, IsolationLevel::ReadUncommitted).await?;
             if let Some(((topic, index), end)) = ends.iter().find(|(_, end)| offset > **end) {
@@ -65,7 +61,7 @@ pub async fn start_offsets(
             for start in starts.values_mut() {
                 *start = offset.max(*start);
             }
-            Ok(starts)
+            starts
         }
         Start::Last(count) => {
             let firsts = list(OffsetSpec::Earliest, isolation).await?;
@@ -74,9 +70,13 @@ pub async fn start_offsets(
                 let search = TailSearch::new(first, *ends.get(&partition)?, count);
                 Some((partition, search))
             });
-            find_tails(client, searches.collect(), isolation).await
+            find_tails(client, searches.collect(), isolation).await?
         }
-    }
+    };
+    Ok(offsets
+        .into_iter()
+        .map(|(id, it)| (id, it.into()))
+        .collect())
 }
 
 /// The offset after the last record to read in each partition.
@@ -105,7 +105,7 @@ async fn find_tails(
     mut searches: BTreeMap<TopicPartition, TailSearch>,
     isolation: IsolationLevel,
 ) -> Result<Offsets, ClientError> {
-    let mut consumer = Consumer::new(Arc::clone(client), OffsetSpec::Earliest);
+    let mut consumer = Consumer::new(Arc::clone(client));
     consumer.set_isolation(isolation);
     consumer.fail_if_unavailable();
     loop {

@@ -121,6 +121,8 @@ pub struct DecodedBatches {
     /// The offset of the first batch that can't be decoded, and the reason. The batches after it
     /// are not decoded.
     pub error: Option<(i64, DecodeError)>,
+    /// The leader epochs of the batches, each with its first offset from the position on.
+    pub epochs: Vec<(i32, i64)>,
     /// Whether a batch is the end of an aborted transaction.
     pub has_abort_marker: bool,
 }
@@ -138,6 +140,7 @@ pub fn decode_batches(
         records: Vec::new(),
         next_offset: position,
         error: None,
+        epochs: Vec::new(),
         has_abort_marker: false,
     };
     loop {
@@ -168,6 +171,12 @@ pub fn decode_batches(
             }
         }
         let next = header.last_offset().saturating_add(1);
+        let epoch = header.leader_epoch;
+        if next > position && decoded.epochs.last().is_none_or(|(last, _)| *last != epoch) {
+            decoded
+                .epochs
+                .push((epoch, header.base_offset.max(position)));
+        }
         decoded.next_offset = decoded.next_offset.max(next);
     }
     decoded

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use chronik_client::NetworkClient;
 use chronik_client::consumer::Consumer;
-use chronik_client::offsets::OffsetSpec;
 use chronik_client::producer::{DeliveryCallback, Producer, ProducerOptions};
 use chronik_client::records::ProducerRecord;
 use chronik_tests::{Node, env_number};
@@ -62,8 +61,8 @@ async fn consume(bootstrap: String, partition: i32, end: Instant, counts: Arc<Re
     let client = NetworkClient::connect(&bootstrap)
         .await
         .expect("the node accepts clients");
-    let mut consumer = Consumer::new(client, OffsetSpec::Earliest);
-    consumer.assign(BTreeMap::from([((TOPIC.to_owned(), partition), 0)]));
+    let mut consumer = Consumer::new(client);
+    consumer.assign(BTreeMap::from([((TOPIC.to_owned(), partition), 0_i64)]));
     while let Ok(polled) = tokio::time::timeout_at(end, consumer.poll()).await {
         let records: usize = polled
             .expect("a fetch succeeds")

@@ -40,6 +40,10 @@ fn transaction(node: &Node, line: &str) -> Value {
     run(node, &format!("transaction {line} --output json")).json()
 }
 
+fn uncommitted(node: &Node) -> String {
+    run(node, "consume t --from-beginning -e --read-uncommitted").expect_success()
+}
+
 /// Waits, because markers are written after the producer has its answer.
 fn expect_committed(node: &Node, lines: &str) {
     wait_until(&format!("the committed records to be {lines:?}"), || {
@@ -85,7 +89,7 @@ fn begin_hanging_transaction(node: &Node) {
         &batch,
     ];
     RawConnection::open(node).request(api_key::PRODUCE, 3, &body.concat());
-    assert_eq!(node.consume_all("t"), "hangs\n");
+    assert_eq!(uncommitted(node), "hangs\n");
 }
 
 #[test]
@@ -103,7 +107,7 @@ fn an_open_transaction_holds_consumers_back_until_it_is_aborted() {
     node.produce("t", "plain\n");
     node.kill();
     node.start();
-    assert_eq!(node.consume_all("t"), "aborted\ncommitted\nopen\nplain\n");
+    assert_eq!(uncommitted(&node), "aborted\ncommitted\nopen\nplain\n");
     expect_committed(&node, "committed\n");
 
     let described = transaction(&node, "describe app");

@@ -47,7 +47,7 @@ pub(super) async fn run(args: BenchConsumeArgs, global: &GlobalArgs) -> Result<(
         .sum();
     let max_records = args.records.unwrap_or(u64::MAX);
     let mut progress = RecordProgress::new(Some(max_records.min(available.unsigned_abs())));
-    let mut consumer = Consumer::new(client, OffsetSpec::Earliest);
+    let mut consumer = Consumer::new(client);
     consumer.fail_if_unavailable();
     consumer.assign(starts);
     consumer.stop_at(ends);

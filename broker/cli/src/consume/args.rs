@@ -49,13 +49,18 @@ pub(crate) struct ConsumeArgs {
     pub(super) group: Option<String>,
     /// Join this share group, and accept the printed records. Where the group starts, and whether it
     /// reads only committed records, are settings of the group
-    #[arg(long, value_name = "GROUP", conflicts_with_all = ["group", "partitions", "end", "exit_at_end", "read_committed", "isolation_level"])]
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["group", "partitions", "end", "exit_at_end", "read_committed", "read_uncommitted", "isolation_level"])]
     pub(super) share_group: Option<String>,
-    /// Skip the records of aborted transactions, and read only up to the first open one
+    /// Also print the records of aborted and open transactions (default: skip the aborted ones, and wait
+    /// until the open ones end)
+    #[arg(long, conflicts_with = "read_committed")]
+    read_uncommitted: bool,
+    /// With --exit-at-end or --until-…: stop before a partition's first open transaction, instead of
+    /// waiting for it
     #[arg(long)]
     read_committed: bool,
-    /// Kafka's way to say --read-committed
-    #[arg(long, value_enum, hide = true, conflicts_with = "read_committed")]
+    /// Kafka's way to say --read-committed or --read-uncommitted
+    #[arg(long, value_enum, hide = true, conflicts_with_all = ["read_committed", "read_uncommitted"])]
     isolation_level: Option<Isolation>,
     /// Format of a line: %k key, %v or %s value, %K and %V or %S their sizes (-1 for null), %t topic,
     /// %p partition, %o offset, %T timestamp in milliseconds, %D as a date, %h headers (default: %v)
@@ -153,8 +158,22 @@ impl ConsumeArgs {
     }
 
     pub(super) fn isolation(&self) -> IsolationLevel {
-        if self.read_committed || self.isolation_level == Some(Isolation::ReadCommitted) {
+        if self.read_uncommitted || self.isolation_level == Some(Isolation::ReadUncommitted) {
+            IsolationLevel::ReadUncommitted
+        } else {
             IsolationLevel::ReadCommitted
+        }
+    }
+
+    /// How the end is looked up. By default it is after the open transactions, because committed records
+    /// may follow them, which an export must not lack.
+    pub(super) fn end_isolation(&self) -> IsolationLevel {
+        let is_asked =
+            self.read_committed || self.isolation_level == Some(Isolation::ReadCommitted);
+        let counts_from_end = self.group.is_none()
+            && matches!(self.start(), Start::Last(_) | Start::At(OffsetSpec::Latest));
+        if is_asked || counts_from_end {
+            self.isolation()
         } else {
             IsolationLevel::ReadUncommitted
         }

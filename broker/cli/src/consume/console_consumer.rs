@@ -8,8 +8,8 @@ use std::time::Duration;
 use chronik_base::io::signals::StopSignals;
 use chronik_client::consumer::{Consumer, Notice};
 use chronik_client::group::{GroupMember, HEARTBEAT_INTERVAL};
-use chronik_client::offsets::{IsolationLevel, TopicPartition};
-use chronik_client::read_range::{End, Offsets, Start, start_offsets};
+use chronik_client::offsets::{IsolationLevel, Positions, TopicPartition, without_epochs};
+use chronik_client::read_range::{End, Offsets, Start, start_positions};
 use chronik_client::{ClientError, NetworkClient};
 use tokio::time::MissedTickBehavior;
 
@@ -33,6 +33,8 @@ pub(super) struct ConsoleConsumer {
     start: Start,
     isolation: IsolationLevel,
     end: Option<End>,
+    /// Whether the end is before the first open transaction.
+    has_stable_end: bool,
     idle: IdleTimeout,
     /// Whether to say so if aborted records are printed. An import would make them valid.
     warns_of_aborts: bool,
@@ -45,7 +47,7 @@ impl ConsoleConsumer {
         printer: Printer,
         ends: Option<Offsets>,
     ) -> Self {
-        let mut consumer = Consumer::new(client.clone(), args.start().offset_reset());
+        let mut consumer = Consumer::new(client.clone());
         consumer.set_isolation(args.isolation());
         if let Some(ends) = ends {
             consumer.stop_at(ends);
@@ -59,6 +61,7 @@ impl ConsoleConsumer {
             start: args.start(),
             isolation: args.isolation(),
             end: args.end(),
+            has_stable_end: args.end_isolation() == IsolationLevel::ReadCommitted,
             idle: IdleTimeout::new(args.idle_timeout()),
         }
     }
@@ -68,18 +71,16 @@ impl ConsoleConsumer {
     pub(super) async fn assign(
         &mut self,
         partitions: Vec<TopicPartition>,
-        committed: BTreeMap<TopicPartition, i64>,
+        committed: Positions,
     ) -> Result<(), ClientError> {
-        let mut positions = committed;
         let new: Vec<TopicPartition> = partitions
             .into_iter()
-            .filter(|partition| !positions.contains_key(partition))
+            .filter(|partition| !committed.contains_key(partition))
             .collect();
-        let starts = start_offsets(&self.client, &new, self.start, self.isolation).await?;
-        notes::explain_later_start(self.start, &starts);
-        positions.extend(starts);
-        self.printer.assign(positions.clone());
-        self.consumer.assign(positions);
+        let starts = start_positions(&self.client, &new, self.start, self.isolation).await?;
+        notes::explain_later_start(self.start, &without_epochs(&starts));
+        self.consumer.resume(starts, committed);
+        self.printer.assign(self.consumer.positions().clone());
         self.idle.restart();
         Ok(())
     }
@@ -118,7 +119,8 @@ impl ConsoleConsumer {
         // Requests on a connection are answered in order. One that is still unanswered, such as a
         // JoinGroup that waits for other members, would delay the commit.
         self.client.reconnect();
-        let commit = member.commit(self.printer.positions());
+        let printed = self.printed();
+        let commit = member.commit(&printed);
         let left = tokio::select! {
             left = commit_and_leave(commit, member.leave(), leave_timeout) => left,
             _ = stop.next() => Err(leave_timed_out()),
@@ -170,7 +172,7 @@ impl ConsoleConsumer {
                 _ = heartbeat.tick(), if member.is_some() => if let Some(member) = &member {
                     // The coordinator also accepts commits while a rebalance waits for this member.
                     let is_stable = member.heartbeat().await?;
-                    let is_committed = member.commit(self.printer.positions()).await?;
+                    let is_committed = member.commit(&self.printed()).await?;
                     has_joined = is_stable && is_committed;
                 }
             }
@@ -179,7 +181,7 @@ impl ConsoleConsumer {
 
     /// Joins the group, for the first time or again, and continues at its committed offsets.
     async fn join(&mut self, member: &mut GroupMember) -> Result<(), ClientError> {
-        member.commit(self.printer.positions()).await?;
+        member.commit(&self.printed()).await?;
         // From now on other members may own these partitions and commit their own offsets.
         self.printer.assign(BTreeMap::new());
         let assignment = member.join().await?;
@@ -188,6 +190,11 @@ impl ConsoleConsumer {
             .iter()
             .flat_map(|(topic, indexes)| indexes.iter().map(|index| (topic.clone(), *index)));
         self.assign(partitions.collect(), committed).await
+    }
+
+    /// The positions after the records that were printed.
+    fn printed(&mut self) -> Positions {
+        self.consumer.with_epochs(self.printer.positions())
     }
 
     async fn explain_notices(&mut self) {
@@ -199,7 +206,7 @@ impl ConsoleConsumer {
     }
 
     async fn explain_end(&mut self) {
-        if let (Some(end), IsolationLevel::ReadCommitted) = (self.end, self.isolation) {
+        if let Some(end) = self.end.filter(|_| self.has_stable_end) {
             notes::explain_early_end(&self.client, end, self.consumer.positions()).await;
         }
     }

@@ -45,7 +45,7 @@ pub(super) async fn run(args: ConsumeArgs, global: &GlobalArgs) -> Result<(), Fa
         return share_group::run(&client, consumer, printer, idle, &mut stop).await;
     }
     let ends = match args.end() {
-        Some(end) => Some(end_offsets(&client, &all, end, args.isolation()).await?),
+        Some(end) => Some(end_offsets(&client, &all, end, args.end_isolation()).await?),
         None => None,
     };
     let mut consumer = ConsoleConsumer::new(client.clone(), &args, printer, ends);

@@ -78,17 +78,25 @@ pub(super) async fn explain_notice(
 ) {
     match notice {
         Notice::Reset { from, to } => explain_reset(partition, from, to),
+        Notice::Truncated { from, to } => note(&format!(
+            "{}-{} was truncated or created again below offset {from}; continuing at offset {to}",
+            partition.0, partition.1
+        )),
+        Notice::Recreated => note(&format!(
+            "the topic of {}-{} was deleted and created again; continuing at its first record",
+            partition.0, partition.1
+        )),
         Notice::OpenTransaction { offset } => {
             explain_open_transaction(client, partition, offset, "waits").await;
         }
         Notice::AbortedTransaction => note(&format!(
-            "{}-{} has records of aborted transactions, which are printed like all others; --read-committed skips them",
+            "{}-{} has records of aborted transactions, which --read-uncommitted prints like all others",
             partition.0, partition.1
         )),
     }
 }
 
-/// Names the transactions that are still open where `--read-committed` has stopped, if `end` is
+/// Names the transactions that are still open where the command has stopped, if `end` is
 /// after them. The output is complete by now, so a failure is only a note.
 pub(super) async fn explain_early_end(client: &Arc<NetworkClient>, end: End, reached: &Offsets) {
     if let Err(why) = look_up(name_open_transactions(client, end, reached)).await {

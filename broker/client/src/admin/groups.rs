@@ -14,7 +14,7 @@ use kafka_wire_core::StrBytes;
 
 use super::super::assignor::Assignment;
 use super::super::error::{Needs, check, check_group};
-use super::super::offsets::TopicPartition;
+use super::super::offsets::{Position, Positions, TopicPartition, without_epochs};
 use super::super::retry::retry_coordinator;
 use super::super::{ClientError, NetworkClient};
 use super::single;
@@ -65,6 +65,16 @@ pub async fn committed_offsets(
     group: &str,
     partitions: Option<&Assignment>,
 ) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
+    let positions = committed_positions(client, group, partitions).await?;
+    Ok(without_epochs(&positions))
+}
+
+/// Like `committed_offsets`, with the leader epochs.
+pub(crate) async fn committed_positions(
+    client: &Arc<NetworkClient>,
+    group: &str,
+    partitions: Option<&Assignment>,
+) -> Result<Positions, ClientError> {
     let topics = partitions.map(|assignment| {
         let topic = |(name, partitions): (&String, &Vec<i32>)| {
             message!(OffsetFetchRequestTopics {
@@ -89,15 +99,13 @@ pub async fn committed_offsets(
             .await?
             .send_up_to(NEWEST_VERSION_WITH_NAMES, &request)
             .await?;
-        fetched_offsets(single(response.groups, attempt)?)
+        fetched_positions(single(response.groups, attempt)?)
     })
     .await
 }
 
 /// The committed offsets in a response.
-pub(super) fn fetched_offsets(
-    group: OffsetFetchResponseGroup,
-) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
+pub(super) fn fetched_positions(group: OffsetFetchResponseGroup) -> Result<Positions, ClientError> {
     let attempt = || format!("fetch the offsets of group {}", group.group_id);
     check(attempt, group.error_code, None).needs(
         AclOperation::Describe,
@@ -114,7 +122,10 @@ pub(super) fn fetched_offsets(
             )?;
             if partition.committed_offset >= 0 {
                 let id = (topic.name.as_str().to_owned(), partition.partition_index);
-                offsets.insert(id, partition.committed_offset);
+                offsets.insert(
+                    id,
+                    Position::new(partition.committed_offset, partition.committed_leader_epoch),
+                );
             }
         }
     }
@@ -127,13 +138,15 @@ pub async fn commit_offsets(
     client: &Arc<NetworkClient>,
     group: &str,
     member: Option<(i32, StrBytes)>,
-    offsets: &BTreeMap<TopicPartition, i64>,
+    offsets: &BTreeMap<TopicPartition, impl Into<Position> + Copy>,
 ) -> Result<(), ClientError> {
     let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-    for ((topic, partition), offset) in offsets {
+    for ((topic, partition), position) in offsets {
+        let Position { offset, epoch } = (*position).into();
         let commit = message!(OffsetCommitRequestPartition {
             partition_index: *partition,
-            committed_offset: *offset,
+            committed_offset: offset,
+            committed_leader_epoch: epoch.unwrap_or(-1),
             committed_metadata: Some(StrBytes::default()),
         });
         topics.entry(topic).or_default().push(commit);

@@ -12,10 +12,10 @@ use kafka_wire::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_wire::{DescribeShareGroupOffsetsRequest, FindCoordinatorRequest, OffsetFetchRequest};
 
 use super::ShareOffsets;
-use super::groups::{NEWEST_VERSION_WITH_NAMES, fetched_offsets};
+use super::groups::{NEWEST_VERSION_WITH_NAMES, fetched_positions};
 use super::share_groups::described_offsets;
 use crate::error::{Needs, check};
-use crate::offsets::{TopicPartition, list_latest_offsets_of_leader};
+use crate::offsets::{TopicPartition, list_latest_offsets_of_leader, without_epochs};
 use crate::{ClientError, NetworkClient};
 
 /// Bounds the size of a request and of its response.
@@ -161,7 +161,9 @@ async fn fetch_offsets(
         let response = coordinator.send_up_to(NEWEST_VERSION_WITH_NAMES, &request);
         for group in response.await?.groups {
             let lag = |offsets| GroupLag::new(offsets, &BTreeMap::new());
-            lags.insert(group.group_id.to_string(), fetched_offsets(group).map(lag));
+            let name = group.group_id.to_string();
+            let positions = fetched_positions(group);
+            lags.insert(name, positions.map(|it| lag(without_epochs(&it))));
         }
     }
     Ok(lags)

@@ -36,6 +36,7 @@ pub use configs::{
     ConfigResource, ConfigSource, Setting, alter_configs, describe_configs, topic_configs,
 };
 pub use group_description::{GroupDescription, MemberDescription, describe_group};
+pub(crate) use groups::committed_positions;
 pub use groups::{commit_offsets, committed_offsets, delete_group, list_groups};
 pub use hanging_transactions::{
     OpenTransaction, abort_hanging_transaction, find_hanging_transactions, open_transactions_of,

@@ -7,45 +7,40 @@ use std::time::Duration;
 
 use chronik_base::security::acl::{AclOperation, ResourceType};
 use chronik_protocol::ErrorCode;
-use chronik_protocol::message;
+use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use futures::{FutureExt, StreamExt};
-use kafka_wire::fetch_request::{FetchPartition, FetchTopic};
+use kafka_wire::FetchResponse;
 use kafka_wire::fetch_response::PartitionData;
-use kafka_wire::{FetchRequest, FetchResponse};
-use kafka_wire_core::StrBytes;
+use kafka_wire_core::Uuid;
 use tokio::time::Instant;
 
+use self::epochs::EpochHistory;
 use super::error::check;
-use super::offsets::{IsolationLevel, OffsetSpec, TopicPartition, list_visible_offsets};
+use super::offsets::{IsolationLevel, Position, Positions, TopicPartition};
 use super::records::{ConsumerRecord, decode_batches};
 use super::retry::{REPORT_THRESHOLD, RETRY_PAUSE, RETRY_TIMEOUT, retry};
 use super::{ClientError, NetworkClient};
 
+mod epochs;
+mod requests;
+mod reset;
 #[cfg(test)]
 mod tests;
 
-/// The newest Fetch version with topic names. Newer versions have topic ids.
-const NEWEST_VERSION_WITH_NAMES: i16 = 12;
-/// How long a broker may wait for new records, in ms.
-const MAX_WAIT_MS: i32 = 500;
 /// If no response arrives for this time, the consumer checks whether the leaders have changed.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// How long a storage error is retried. Meanwhile a broker repairs a damaged replica, or another one takes
 /// over. One that lasts needs an operator, as when the broker has given up on the object store.
 const STORAGE_ERROR_TIMEOUT: Duration = Duration::from_secs(10);
-/// The approximate size of a response, in bytes. Even on a slow link it has to arrive before the
-/// request's timeout.
-const MAX_BYTES: i32 = 4 << 20;
-/// The approximate size of one partition in a response, in bytes.
-const PARTITION_MAX_BYTES: i32 = 1 << 20;
-
+/// How long a consumer that has to reach an end waits at one open transaction. By default a transaction
+/// times out after 60 s, which its coordinator checks every 10 s.
+const OPEN_TRANSACTION_TIMEOUT: Duration = Duration::from_secs(75);
 /// Fetched records of one partition.
 #[derive(Debug)]
 pub struct PartitionRecords {
     pub partition: TopicPartition,
-    /// Empty if the fetched batches have only transaction markers, or if the position was deleted.
+    /// Empty if the fetched batches have only transaction markers, or if the position was moved.
     pub records: Vec<ConsumerRecord>,
     /// The offset at which the next fetch starts.
     pub next_offset: i64,
@@ -54,8 +49,13 @@ pub struct PartitionRecords {
 /// Why a consumer returns other records of a partition than its user may expect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Notice {
-    /// The partition no longer has the consumer's position, so it continues at another offset.
+    /// The records at the consumer's position were deleted, so it continues at the first that is left.
     Reset { from: i64, to: i64 },
+    /// The partition no longer has the records before the consumer's position, and may have others at
+    /// their offsets. So the consumer goes back.
+    Truncated { from: i64, to: i64 },
+    /// The topic was deleted and created again, so the consumer reads it from its beginning.
+    Recreated,
     /// With `ReadCommitted`: the consumer has waited for some time at an open transaction.
     OpenTransaction { offset: i64 },
     /// With `ReadUncommitted`: the consumer has passed the end of an aborted transaction.
@@ -70,17 +70,22 @@ pub struct Consumer {
     client: Arc<NetworkClient>,
     /// The next offset of each assigned partition.
     positions: BTreeMap<TopicPartition, i64>,
+    epochs: HashMap<TopicPartition, EpochHistory>,
+    /// The id and the number of partitions of each topic that was looked up.
+    topics: HashMap<String, (Uuid, usize)>,
+    /// Partitions whose position may be that of an earlier log, until their leader has accepted it.
+    unchecked: BTreeSet<TopicPartition>,
+    /// New positions that `poll` has not returned yet.
+    moved: Vec<PartitionRecords>,
     /// If set, partitions are read only up to these offsets, and the others not at all.
     ends: Option<BTreeMap<TopicPartition, i64>>,
     /// The last notice of each partition that was not taken yet.
     notices: BTreeMap<TopicPartition, Notice>,
-    /// Partitions that wait at an open transaction: at which offset, and since when, unless that
+    /// Partitions that wait at an open transaction: at which offset, since when, and whether that
     /// was noticed already.
-    blocked: HashMap<TopicPartition, (i64, Option<Instant>)>,
+    blocked: HashMap<TopicPartition, (i64, Instant, bool)>,
     /// Since when fetches of a partition fail with a storage error.
     unreadable_since: HashMap<TopicPartition, Instant>,
-    /// Where a partition is read from after its position was deleted.
-    offset_reset: OffsetSpec,
     isolation: IsolationLevel,
     leaders: HashMap<TopicPartition, i32>,
     in_flight: FuturesUnordered<BoxFuture<'static, FetchResult>>,
@@ -88,7 +93,7 @@ pub struct Consumer {
     pending_leaders: Vec<i32>,
     /// The number of requests that each leader was sent.
     request_counts: HashMap<i32, usize>,
-    /// Partitions whose position was deleted. They are reset before the next fetch.
+    /// Partitions whose position is out of range. They are reset before the next fetch.
     out_of_range: Vec<TopicPartition>,
     /// Whether to pause before the next fetch, because of a retriable error.
     backoff: bool,
@@ -102,17 +107,19 @@ pub struct Consumer {
 }
 
 impl Consumer {
-    /// Creates a consumer without partitions. `offset_reset` says where a partition is read from
-    /// after its position was deleted.
-    pub fn new(client: Arc<NetworkClient>, offset_reset: OffsetSpec) -> Self {
+    /// Creates a consumer without partitions.
+    pub fn new(client: Arc<NetworkClient>) -> Self {
         Self {
             client,
             positions: BTreeMap::new(),
+            epochs: HashMap::new(),
+            topics: HashMap::new(),
+            unchecked: BTreeSet::new(),
+            moved: Vec::new(),
             ends: None,
             notices: BTreeMap::new(),
             blocked: HashMap::new(),
             unreadable_since: HashMap::new(),
-            offset_reset,
             isolation: IsolationLevel::ReadUncommitted,
             leaders: HashMap::new(),
             in_flight: FuturesUnordered::new(),
@@ -128,7 +135,7 @@ impl Consumer {
     }
 
     /// Makes `poll` fail if no broker answers for a while, or if a partition stays without a
-    /// leader. By default it waits until the outage is over.
+    /// leader or behind an open transaction. By default it waits until the outage is over.
     pub fn fail_if_unavailable(&mut self) {
         self.fail_if_unavailable = true;
     }
@@ -139,12 +146,50 @@ impl Consumer {
     }
 
     /// Replaces the assigned partitions and their positions.
-    pub fn assign(&mut self, positions: BTreeMap<TopicPartition, i64>) {
-        self.positions = positions;
+    pub fn assign(&mut self, positions: BTreeMap<TopicPartition, impl Into<Position>>) {
+        self.positions.clear();
+        self.epochs.clear();
+        for (partition, position) in positions {
+            self.insert(partition, position.into());
+        }
+        self.unchecked.clear();
+        self.moved.clear();
+        self.blocked.clear();
         self.out_of_range.clear();
         self.pending_error = None;
         self.unreadable_since.clear();
         self.forget_leaders();
+    }
+
+    /// Like `assign`, with further partitions at positions that were stored earlier. Their leaders are
+    /// asked whether these are still valid, even if they are at the end of `stop_at` or beyond it.
+    pub fn resume(&mut self, new: Positions, stored: Positions) {
+        self.assign(new);
+        for (partition, position) in stored {
+            self.unchecked.insert(partition.clone());
+            self.insert(partition, position);
+        }
+        // Others may have stored valid positions since a topic that is not assigned was created again.
+        let assigned: BTreeSet<_> = self.positions.keys().map(|(topic, _)| topic).collect();
+        self.topics.retain(|topic, _| assigned.contains(topic));
+    }
+
+    fn insert(&mut self, partition: TopicPartition, position: Position) {
+        self.positions.insert(partition.clone(), position.offset);
+        self.epochs.insert(partition, position.into());
+    }
+
+    /// Adds their leader epochs to offsets that this consumer has reached, for a commit.
+    pub fn with_epochs(&self, offsets: &BTreeMap<TopicPartition, i64>) -> Positions {
+        let position = |(partition, &offset): (&TopicPartition, &i64)| {
+            let epoch = self.epoch_at(partition, offset);
+            (partition.clone(), Position { offset, epoch })
+        };
+        offsets.iter().map(position).collect()
+    }
+
+    fn epoch_at(&self, partition: &TopicPartition, offset: i64) -> Option<i32> {
+        self.epochs.get(partition)?.at(offset)
     }
 
     /// Returns only records before these offsets from now on, and none of other partitions.
@@ -154,7 +199,10 @@ impl Consumer {
 
     /// Whether all partitions have reached the offsets of `stop_at`.
     pub fn is_at_end(&self) -> bool {
-        self.ends.is_some() && self.unfinished().next().is_none()
+        self.ends.is_some()
+            && self.pending_error.is_none()
+            && self.moved.is_empty()
+            && self.unfinished().next().is_none()
     }
 
     fn end_of(&self, partition: &TopicPartition) -> i64 {
@@ -165,7 +213,9 @@ impl Consumer {
     /// The partitions that are not at their end, with their positions.
     fn unfinished(&self) -> impl Iterator<Item = (&TopicPartition, &i64)> {
         let positions = self.positions.iter();
-        positions.filter(|(partition, position)| **position < self.end_of(partition))
+        positions.filter(|(partition, position)| {
+            **position < self.end_of(partition) || self.unchecked.contains(partition)
+        })
     }
 
     /// Takes the notices since the last call. A partition has only its last one.
@@ -188,6 +238,9 @@ impl Consumer {
     /// Waits for the next response and returns its records, of which there may be none. The future
     /// can be dropped without losing records, because nothing is awaited after a response arrives.
     pub async fn poll(&mut self) -> Result<Vec<PartitionRecords>, ClientError> {
+        if !self.moved.is_empty() {
+            return Ok(std::mem::take(&mut self.moved));
+        }
         if let Some(why) = self.pending_error.take() {
             return Err(why);
         }
@@ -196,11 +249,16 @@ impl Consumer {
             self.backoff = false;
         }
         if !self.out_of_range.is_empty() {
-            let reset = self.reset_positions().await;
-            return reset.or_else(|why| self.handle_outage(why));
+            return match self.reset_positions().await {
+                Ok(()) => Ok(std::mem::take(&mut self.moved)),
+                Err(why) => self.handle_outage(why),
+            };
         }
         if let Err(why) = self.find_leaders().await {
             return self.handle_outage(why);
+        }
+        if !self.moved.is_empty() {
+            return Ok(std::mem::take(&mut self.moved));
         }
         self.send_fetches();
         let Ok(received) =
@@ -239,37 +297,6 @@ impl Consumer {
         Ok(Vec::new())
     }
 
-    /// Gives partitions whose position was deleted a new one. Returns the new positions without
-    /// records, so that a group commits them even if the command ends before the next response. With
-    /// the old ones the next consumer would be reset again, possibly to the end, and would skip the
-    /// records produced in between.
-    async fn reset_positions(&mut self) -> Result<Vec<PartitionRecords>, ClientError> {
-        let offsets = list_visible_offsets(
-            &self.client,
-            &self.out_of_range,
-            self.offset_reset,
-            self.isolation,
-        )
-        .await?;
-        // The list is emptied only now, so that it stays complete if this future is dropped.
-        self.out_of_range.clear();
-        let reset = offsets.into_iter().map(|(partition, next_offset)| {
-            if let Some(from) = self.positions.insert(partition.clone(), next_offset) {
-                let notice = Notice::Reset {
-                    from,
-                    to: next_offset,
-                };
-                self.notices.insert(partition.clone(), notice);
-            }
-            PartitionRecords {
-                partition,
-                records: Vec::new(),
-                next_offset,
-            }
-        });
-        Ok(reset.collect())
-    }
-
     async fn find_leaders(&mut self) -> Result<(), ClientError> {
         if self
             .unfinished()
@@ -284,10 +311,22 @@ impl Consumer {
             .collect();
         topics.dedup();
         for topic in topics {
-            self.leaders
-                .extend(fetch_leaders(&self.client, &topic).await?);
+            let leaders = self.fetch_leaders(&topic).await?;
+            self.leaders.extend(leaders);
         }
         self.handle_leaderless()
+    }
+
+    /// Fetches the leaders of a topic's partitions. Partitions without a leader are missing.
+    async fn fetch_leaders(
+        &mut self,
+        topic: &str,
+    ) -> Result<Vec<(TopicPartition, i32)>, ClientError> {
+        let metadata = retry(&self.client, || self.client.topic(topic)).await?;
+        self.check_identity(topic, &metadata);
+        let partitions = metadata.partitions.iter();
+        let leaders = partitions.filter_map(|it| Some(((topic.to_owned(), it.index), it.leader?)));
+        Ok(leaders.collect())
     }
 
     /// Reports a partition without a leader to the user. If that lasts and `fail_if_unavailable` is
@@ -321,7 +360,7 @@ impl Consumer {
             .map(|(topic, _)| topic.clone())
             .collect();
         for topic in topics {
-            let current = fetch_leaders(&self.client, &topic).await?;
+            let current = self.fetch_leaders(&topic).await?;
             if current.iter().any(|(partition, leader)| {
                 self.leaders
                     .get(partition)
@@ -334,83 +373,6 @@ impl Consumer {
         Ok(())
     }
 
-    /// Sends a Fetch request to each leader that has none in flight.
-    fn send_fetches(&mut self) {
-        for (leader, request) in self.next_requests() {
-            let client = self.client.clone();
-            let fetch = async move {
-                let response = match client.leader(leader).await {
-                    Ok(connection) => {
-                        connection
-                            .send_up_to(NEWEST_VERSION_WITH_NAMES, &request)
-                            .await
-                    }
-                    Err(why) => Err(why),
-                };
-                (leader, response)
-            };
-            self.pending_leaders.push(leader);
-            self.in_flight.push(fetch.boxed());
-        }
-    }
-
-    /// The next request to each leader that has none in flight. A leader reads the partitions in the
-    /// order of the request until the response is full. So each request begins with another one.
-    /// Otherwise busy partitions could keep the consumer from the ones after them.
-    fn next_requests(&mut self) -> Vec<(i32, FetchRequest)> {
-        let mut by_leader: BTreeMap<i32, BTreeMap<&str, Vec<FetchPartition>>> = BTreeMap::new();
-        for (partition, offset) in &self.positions {
-            if *offset >= self.end_of(partition) {
-                continue;
-            }
-            let Some(leader) = self
-                .leaders
-                .get(partition)
-                .filter(|leader| !self.pending_leaders.contains(leader))
-            else {
-                continue;
-            };
-            let (topic, index) = partition;
-            let fetch = message!(FetchPartition {
-                partition: *index,
-                fetch_offset: *offset,
-                partition_max_bytes: PARTITION_MAX_BYTES,
-            });
-            by_leader
-                .entry(*leader)
-                .or_default()
-                .entry(topic.as_str())
-                .or_default()
-                .push(fetch);
-        }
-        let mut requests = Vec::with_capacity(by_leader.len());
-        for (leader, topics) in by_leader {
-            let count = self.request_counts.entry(leader).or_default();
-            let mut topics: Vec<_> = topics.into_iter().collect();
-            let (round, first_topic) = (*count / topics.len(), *count % topics.len());
-            topics.rotate_left(first_topic);
-            let topic = |(name, mut partitions): (&str, Vec<FetchPartition>)| {
-                let first = round % partitions.len();
-                partitions.rotate_left(first);
-                message!(FetchTopic {
-                    topic: StrBytes::from(name),
-                    partitions
-                })
-            };
-            let request = message!(FetchRequest {
-                max_wait_ms: MAX_WAIT_MS,
-                min_bytes: 1,
-                max_bytes: MAX_BYTES,
-                isolation_level: self.isolation as i8,
-                session_epoch: -1,
-                topics: topics.into_iter().map(topic).collect::<Vec<_>>(),
-            });
-            *count += 1;
-            requests.push((leader, request));
-        }
-        requests
-    }
-
     fn handle_response(
         &mut self,
         response: FetchResponse,
@@ -418,11 +380,17 @@ impl Consumer {
         check(|| "fetch".to_owned(), response.error_code, None)?;
         let mut fetched = Vec::new();
         for topic in response.responses {
+            let mut known = self.topics.iter();
+            let by_id = known.find(|(_, (id, _))| !id.is_zero() && *id == topic.topic_id);
+            let name = by_id
+                .map_or(topic.topic.as_str(), |(name, _)| name.as_str())
+                .to_owned();
             for data in topic.partitions {
-                let partition = (topic.topic.as_str().to_owned(), data.partition_index);
+                let partition = (name.clone(), data.partition_index);
                 fetched.extend(self.handle_partition(partition, data));
             }
         }
+        fetched.append(&mut self.moved);
         match self.pending_error.take_if(|_| fetched.is_empty()) {
             Some(why) => Err(why),
             None => Ok(fetched),
@@ -463,7 +431,10 @@ impl Consumer {
                 });
                 return None;
             }
-            Err(why) if why.is_retriable() && !has_lasted => {
+            // The metadata tells whether the topic is gone, or has a new id.
+            Err(why)
+                if (why.is_retriable() || why.is(ErrorCode::UnknownTopicId)) && !has_lasted =>
+            {
                 self.client.record_retry(&why);
                 self.leaders.remove(&partition);
                 self.backoff = true;
@@ -475,6 +446,22 @@ impl Consumer {
                 return None;
             }
         }
+        let diverging = &data.diverging_epoch;
+        if diverging.end_offset >= 0 {
+            self.truncate(partition, position, diverging.epoch, diverging.end_offset);
+            return None;
+        }
+        self.unchecked.remove(&partition);
+        self.take_records(partition, position, data)
+    }
+
+    /// Decodes the records of a partition, and moves its position behind them.
+    fn take_records(
+        &mut self,
+        partition: TopicPartition,
+        position: i64,
+        data: PartitionData,
+    ) -> Option<PartitionRecords> {
         self.watch_open_transaction(&partition, position, &data);
         let aborted = data.aborted_transactions.iter().flatten();
         let aborted = aborted
@@ -485,6 +472,10 @@ impl Consumer {
         if decoded.next_offset >= end {
             decoded.records.retain(|record| record.offset < end);
             (decoded.next_offset, decoded.error) = (end, None);
+        }
+        let history = self.epochs.entry(partition.clone()).or_default();
+        for &(epoch, offset) in &decoded.epochs {
+            history.push(epoch, offset);
         }
         if decoded.has_abort_marker && self.isolation == IsolationLevel::ReadUncommitted {
             let notice = self.notices.entry(partition.clone());
@@ -516,39 +507,31 @@ impl Consumer {
         data: &PartitionData,
     ) {
         let is_blocked = self.isolation == IsolationLevel::ReadCommitted
-            && (data.last_stable_offset..data.high_watermark).contains(&position);
+            && (data.last_stable_offset..data.high_watermark).contains(&position)
+            && position < self.end_of(partition);
         let offset = data.last_stable_offset;
         if !is_blocked {
             self.blocked.remove(partition);
             return;
         }
-        match self.blocked.get_mut(partition) {
-            Some((known, since)) if *known == offset => {
-                if since
-                    .take_if(|it| it.elapsed() >= REPORT_THRESHOLD)
-                    .is_some()
-                {
-                    self.notices
-                        .insert(partition.clone(), Notice::OpenTransaction { offset });
-                }
-            }
-            _ => {
-                self.blocked
-                    .insert(partition.clone(), (offset, Some(Instant::now())));
-            }
+        let begun = (offset, Instant::now(), false);
+        let wait = self.blocked.entry(partition.clone()).or_insert(begun);
+        if wait.0 != offset {
+            *wait = begun;
+        }
+        let (_, since, is_noticed) = wait;
+        if since.elapsed() >= REPORT_THRESHOLD && !std::mem::replace(is_noticed, true) {
+            self.notices
+                .insert(partition.clone(), Notice::OpenTransaction { offset });
+        }
+        if self.fail_if_unavailable && since.elapsed() >= OPEN_TRANSACTION_TIMEOUT {
+            self.pending_error.get_or_insert(ClientError::invalid(
+                format!("read {}-{}", partition.0, partition.1),
+                &format!(
+                    "the transaction at offset {offset} is still open after {} s, so the output is incomplete",
+                    OPEN_TRANSACTION_TIMEOUT.as_secs()
+                ),
+            ));
         }
     }
-}
-
-/// Fetches the leaders of a topic's partitions. Partitions without a leader are missing.
-async fn fetch_leaders(
-    client: &NetworkClient,
-    topic: &str,
-) -> Result<Vec<(TopicPartition, i32)>, ClientError> {
-    let metadata = retry(client, || client.topic(topic)).await?;
-    let leaders = metadata
-        .partitions
-        .iter()
-        .filter_map(|it| Some(((topic.to_owned(), it.index), it.leader?)));
-    Ok(leaders.collect())
 }

@@ -2,9 +2,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use chronik_base::record::Compression;
+use chronik_protocol::message;
+use futures::FutureExt;
+use kafka_wire::fetch_request::FetchPartition;
 use kafka_wire::fetch_response::FetchableTopicResponse;
 use kafka_wire::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
-use kafka_wire::{KafkaRequest, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest};
+use kafka_wire::{
+    FetchRequest, KafkaRequest, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest,
+};
+use kafka_wire_core::StrBytes;
 
 use super::super::mock_broker::{MockBroker, MockRequest, Reaction};
 use super::*;
@@ -12,8 +18,12 @@ use crate::records::{ProducerRecord, encode};
 
 /// A consumer of the first partitions of topic `t`, each from offset 0.
 fn consumer(partitions: i32) -> Consumer {
-    let mut consumer = Consumer::new(NetworkClient::unconnected(), OffsetSpec::Earliest);
-    consumer.assign((0..partitions).map(|index| (partition(index), 0)).collect());
+    let mut consumer = Consumer::new(NetworkClient::unconnected());
+    consumer.assign(
+        (0..partitions)
+            .map(|index| (partition(index), 0_i64))
+            .collect(),
+    );
     consumer
 }
 
@@ -177,8 +187,8 @@ async fn a_new_position_is_returned_without_waiting_for_records() {
     let broker = MockBroker::start(log_without_records()).await;
     let client = NetworkClient::connect(&broker.address()).await;
     let client = client.expect("the mock broker accepts connections");
-    let mut consumer = Consumer::new(client, OffsetSpec::Latest);
-    consumer.assign([(partition(0), 5)].into());
+    let mut consumer = Consumer::new(client);
+    consumer.assign([(partition(0), 5_i64)].into());
     let fetched = consumer.poll().await.expect("the position is reset");
     assert!(fetched.is_empty());
     let reset = consumer.poll().await.expect("the position is reset");
@@ -194,7 +204,7 @@ fn each_topic_and_each_of_its_partitions_gets_to_be_first() {
     let mut consumer = consumer(0);
     let all =
         [("a", 0), ("a", 1), ("b", 0), ("b", 1)].map(|(name, index)| (name.to_owned(), index));
-    consumer.assign(all.iter().map(|it| (it.clone(), 0)).collect());
+    consumer.assign(all.iter().map(|it| (it.clone(), 0_i64)).collect());
     consumer.leaders = all.iter().map(|it| (it.clone(), 1)).collect();
     let first = |_| {
         let topic = consumer.next_requests().remove(0).1.topics.remove(0);
@@ -235,4 +245,89 @@ async fn a_transaction_that_stays_open_is_noticed_once() {
         tokio::time::advance(Duration::from_secs(1)).await;
     }
     assert_eq!(noticed, [(3, Notice::OpenTransaction { offset: 0 })]);
+}
+
+/// A response with a batch of `count` records.
+fn batch(offset: i64, epoch: i32, count: usize) -> FetchResponse {
+    let records = vec![ProducerRecord::default(); count];
+    let mut batch = encode(&records, Compression::None, None).to_vec();
+    batch[..8].copy_from_slice(&offset.to_be_bytes());
+    batch[12..16].copy_from_slice(&epoch.to_be_bytes());
+    response(vec![data(0, ErrorCode::None, Some(batch.into()))])
+}
+
+fn diverging(epoch: i32, end_offset: i64) -> FetchResponse {
+    let mut data = data(0, ErrorCode::None, None);
+    (data.diverging_epoch.epoch, data.diverging_epoch.end_offset) = (epoch, end_offset);
+    response(vec![data])
+}
+
+/// The offset and the epoch of the next fetch.
+fn next_fetch(consumer: &mut Consumer) -> (i64, i32) {
+    consumer.leaders = [(partition(0), 1)].into();
+    let request = consumer.next_requests().remove(0).1;
+    let fetch = &request.topics[0].partitions[0];
+    (fetch.fetch_offset, fetch.last_fetched_epoch)
+}
+
+#[test]
+fn records_that_replace_truncated_ones_are_read() {
+    let mut consumer = consumer(1);
+    consumer.handle_response(batch(0, 2, 5)).unwrap();
+    consumer.handle_response(batch(5, 3, 5)).unwrap();
+    assert_eq!(next_fetch(&mut consumer), (10, 3));
+    let printed = consumer.with_epochs(&[(partition(0), 4)].into());
+    assert_eq!(printed[&partition(0)], Position::new(4, 2));
+    let moved = consumer.handle_response(diverging(2, 3)).unwrap();
+    assert_eq!((moved.len(), moved[0].next_offset), (1, 3));
+    assert_eq!(next_fetch(&mut consumer), (3, 2));
+    let notice = Notice::Truncated { from: 10, to: 3 };
+    assert_eq!(consumer.take_notices(), [(partition(0), notice)].into());
+}
+
+#[test]
+fn a_stored_position_is_checked_although_it_is_at_the_end() {
+    let mut consumer = consumer(0);
+    consumer.stop_at([(partition(0), 8)].into());
+    consumer.resume(
+        Positions::new(),
+        [(partition(0), Position::new(8, 1))].into(),
+    );
+    assert!(!consumer.is_at_end());
+    assert_eq!(next_fetch(&mut consumer), (8, 1));
+    consumer.handle_response(diverging(1, 6)).unwrap();
+    let fetched = consumer.handle_response(batch(6, 2, 2)).unwrap();
+    assert_eq!(fetched[0].records.len(), 2);
+    assert!(consumer.is_at_end());
+}
+
+/// The end may never be reached again, and the records so far are no longer the partition's.
+#[test]
+fn a_truncation_on_the_way_to_an_end_is_an_error() {
+    let mut consumer = consumer(1);
+    consumer.stop_at([(partition(0), 8)].into());
+    consumer.handle_response(batch(0, 1, 5)).unwrap();
+    consumer.handle_response(diverging(1, 2)).unwrap();
+    let error = consumer.poll().now_or_never().unwrap().unwrap_err();
+    assert!(error.to_string().contains("was truncated"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_wait_for_an_open_transaction_before_an_end_is_limited() {
+    for has_limit in [false, true] {
+        let mut consumer = consumer(1);
+        consumer.set_isolation(IsolationLevel::ReadCommitted);
+        if has_limit {
+            consumer.fail_if_unavailable();
+        }
+        let mut blocked = data(0, ErrorCode::None, None);
+        (blocked.last_stable_offset, blocked.high_watermark) = (0, 3);
+        for is_late in [false, true] {
+            consumer
+                .handle_response(response(vec![blocked.clone()]))
+                .unwrap();
+            assert_eq!(consumer.pending_error.is_some(), has_limit && is_late);
+            tokio::time::advance(OPEN_TRANSACTION_TIMEOUT).await;
+        }
+    }
 }

@@ -180,7 +180,7 @@ async fn the_lag_of_many_groups_takes_as_few_requests_as_that_of_one() {
     for (topics, groups) in [(0..1, 1), (1..4, 31)] {
         for topic in topics.map(|number| format!("t{number}")) {
             node.produce(&topic, "a\nb\nc\n");
-            let offsets = BTreeMap::from([((topic.clone(), 0), 1)]);
+            let offsets = BTreeMap::from([((topic.clone(), 0), 1_i64)]);
             for group in 0..groups.min(10) {
                 let group = format!("{topic}-{group}");
                 admin::commit_offsets(&client, &group, None, &offsets)

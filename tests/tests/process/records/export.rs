@@ -65,7 +65,7 @@ async fn write(client: &Arc<NetworkClient>, topic: &str, contents: &Contents) {
 async fn read(client: &Arc<NetworkClient>, topic: &str) -> Contents {
     let partitions: Vec<_> = (0..PARTITIONS).map(|it| (topic.to_owned(), it)).collect();
     let list = |spec| list_offsets(client, &partitions, spec);
-    let mut consumer = Consumer::new(Arc::clone(client), OffsetSpec::Earliest);
+    let mut consumer = Consumer::new(Arc::clone(client));
     consumer.fail_if_unavailable();
     consumer.assign(list(OffsetSpec::Earliest).await.unwrap());
     consumer.stop_at(list(OffsetSpec::Latest).await.unwrap());

@@ -3,6 +3,7 @@
 
 mod export;
 mod jobs;
+mod positions;
 mod surprises;
 
 use chronik_tests::{CommandOutput, Node};
