@@ -192,6 +192,10 @@ pub(super) fn parse_setting(text: &str) -> Result<(String, String), String> {
     }
 }
 
+/// Why an input is no text.
+pub(super) const ZERO_BYTE: &str =
+    "has a zero byte, so it is binary, or UTF-16 without a byte-order mark; save it as UTF-8";
+
 /// Reads and parses a text file that an argument names.
 pub(super) fn parse_file<T, E: Display>(
     path: &Path,
@@ -199,6 +203,9 @@ pub(super) fn parse_file<T, E: Display>(
 ) -> Result<T, Failure> {
     let invalid = |why: &dyn Display| Failure::Usage(format!("{}: {why}", path.display()));
     let text = read_text_file(path).map_err(|why| invalid(&why))?;
+    if text.contains('\0') {
+        return Err(invalid(&format!("it {ZERO_BYTE}")));
+    }
     parse(&text).map_err(|why| invalid(&why))
 }
 

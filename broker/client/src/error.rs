@@ -258,6 +258,8 @@ const RETRIABLE: [ErrorCode; 17] = [
     ErrorCode::OffsetNotAvailable,
 ];
 
+/// The names that Kafka accepts for a topic, and Chronik does not.
+const RESERVED_TOPICS: [&str; 2] = ["__meta", "__commit"];
 const NO_TOPIC: &str = "there is no such topic";
 const NO_GROUP: &str = "there is no such group";
 
@@ -404,6 +406,11 @@ pub(super) fn check_topic(
 ) -> Result<(), ClientError> {
     if code == ErrorCode::UnknownTopicOrPartition.code() {
         return Err(ClientError::no_topic(name));
+    }
+    // A response to Metadata has no message.
+    if code == ErrorCode::InvalidTopicException.code() && RESERVED_TOPICS.contains(&name) {
+        let why = "the name is reserved, because a node's data directory has a directory of that name; choose another";
+        return check(attempt, code, Some(why));
     }
     check(attempt, code, message)
 }

@@ -2,9 +2,8 @@
 //! format of `kafka-reassign-partitions`.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use chronik_base::io::text::read_text_file;
 use chronik_client::units::{format_size, parse_size};
 use clap::{Args, Subcommand};
 use serde::{Deserialize, Serialize};
@@ -15,6 +14,7 @@ use super::failover::{self, describe, has_leader};
 use super::partition_results::print_partition_results;
 use super::voters::RaftGroupStatus;
 use crate::admin_service::{AdminConnection, send_command};
+use crate::args::parse_file;
 use crate::output::{ActionResult, Output, join_ids};
 use crate::replica_moves::warn_of_fenced_targets;
 use crate::{Failure, exit};
@@ -108,7 +108,7 @@ pub(super) async fn run(
 
 /// Checks a plan, and starts its moves if all of them are valid.
 async fn start(args: &StartArgs, connection: &AdminConnection, out: Output) -> Result<(), Failure> {
-    let targets = read_plan(&args.plan)?;
+    let targets = parse_file(&args.plan, parse_plan)?;
     let mut client = connection.client.clone();
     let cluster = describe(connection).await?;
     let fenced = cluster
@@ -285,13 +285,6 @@ struct PlannedPartition {
     partition: i32,
     replicas: Vec<i32>,
     log_dirs: Option<Vec<String>>,
-}
-
-fn read_plan(path: &Path) -> Result<Vec<Target>, Failure> {
-    let invalid =
-        |why: &dyn std::fmt::Display| Failure::Usage(format!("{}: {why}", path.display()));
-    let text = read_text_file(path).map_err(|why| invalid(&why))?;
-    parse_plan(&text).map_err(|why| invalid(&why))
 }
 
 fn parse_plan(plan: &str) -> Result<Vec<Target>, String> {

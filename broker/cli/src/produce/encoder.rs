@@ -8,7 +8,7 @@ use chronik_schema::{Format, KEY_HEADER, Schema, SchemaId, VALUE_HEADER, is_blan
 use clap::Args;
 
 use crate::Failure;
-use crate::args::GlobalArgs;
+use crate::args::{GlobalArgs, ZERO_BYTE};
 use crate::registry_access::{RegistryArgs, Selector, parse};
 
 #[derive(Debug, Args)]
@@ -127,6 +127,7 @@ impl PartEncoder {
         match json.trim() {
             "" => Err("it is empty, which is not JSON".to_owned()),
             "null" => Ok(None),
+            text if text.contains('\0') => Err(format!("it {ZERO_BYTE}")),
             _ => {
                 let encoded = self.schema.encode(&json, self.message.as_deref());
                 let encoded = encoded.map_err(|why| why.to_string())?;

@@ -10,6 +10,8 @@ use chronik_client::json_record::{ImportedRecord, RecordReader};
 use chronik_client::records::MAX_RECORD_BYTES;
 use tokio::sync::mpsc;
 
+use crate::args::ZERO_BYTE;
+
 /// The size of the buffer for standard input, and the approximate size of a chunk.
 const BUFFER_BYTES: usize = 64 << 10;
 /// How many chunks may wait for the producer.
@@ -91,7 +93,13 @@ impl Input {
                 skips_blank,
             } => read_lines(stdin()?, key_separator.as_deref(), skips_blank, send),
             Self::Json => {
-                let mut reader = RecordReader::new(stdin()?);
+                let mut input = stdin()?;
+                // JSON begins with an ASCII character.
+                let first = input.fill_buf().map_err(stdin_error)?;
+                if first.iter().take(2).any(|byte| *byte == 0) {
+                    return Err(format!("the input {ZERO_BYTE}"));
+                }
+                let mut reader = RecordReader::new(input);
                 let next = || {
                     let record = reader.read().map_err(|why| why.to_string())?;
                     Ok(record.map(|record| (record, reader.get_ref().buffer().contains(&b'}'))))
@@ -167,6 +175,11 @@ fn read_lines(
         let Some(line) = read_line(&mut input, number)? else {
             return Ok(None);
         };
+        if line.contains(&0) && !key_separator.is_some_and(|it| it.contains('\0')) {
+            return Err(format!(
+                "line {number} {ZERO_BYTE}, or use --file for binary data"
+            ));
+        }
         let is_blank = line.trim_ascii().is_empty();
         let (key, value) = match split_key(line, key_separator) {
             // A tab that separates a key from a value is no blank line.
@@ -198,13 +211,17 @@ fn read_line(input: &mut impl BufRead, number: u64) -> Result<Option<Bytes>, Str
     if limited.read_until(b'\n', &mut line).map_err(stdin_error)? == 0 {
         return Ok(None);
     }
-    if line.len() > MAX_RECORD_BYTES {
-        return Err(format!("line {number}: {}", too_large()));
+    let is_too_large = line.len() > MAX_RECORD_BYTES;
+    let has_end = line.pop_if(|last| *last == b'\n').is_some();
+    line.pop_if(|last| *last == b'\r');
+    // Between lines that end with a newline it is data, as in the output of a progress bar.
+    if (number == 1 || !has_end) && line.contains(&b'\r') && !line.contains(&0) {
+        return Err(format!(
+            "line {number} has a carriage return (CR) inside, which may be a line end or data; convert line ends with tr '\\r' '\\n', or use --file or --input json to keep it"
+        ));
     }
-    if line.ends_with(b"\r\n") {
-        line.truncate(line.len() - 2);
-    } else if line.ends_with(b"\n") {
-        line.pop();
+    if is_too_large {
+        return Err(format!("line {number}: {}", too_large()));
     }
     Ok(Some(line.into()))
 }
@@ -263,9 +280,24 @@ mod tests {
     use super::*;
 
     #[test]
+    fn lines_that_end_with_a_carriage_return_and_utf_16_without_a_mark_are_refused() {
+        for (text, cause) in [
+            ("a\rb\r", "line 1 has a carriage return"),
+            ("a\rb\r\n", "line 1 has a carriage return"),
+            ("a\nb\rc", "line 2 has a carriage return"),
+            ("a\0\n\0b\0\n\0", "line 1 has a zero byte"),
+            ("\0a\0\n", "line 1 has a zero byte"),
+        ] {
+            let error = chunks(text, None, false).expect_err(text);
+            assert!(error.starts_with(cause), "{error}");
+        }
+        assert_eq!(chunks("k\0v\n", Some("\0"), false).unwrap().concat(), [1]);
+    }
+
+    #[test]
     fn lines_may_end_as_on_windows_and_the_last_needs_no_newline() {
-        let mut input = BufReader::with_capacity(8, &b"a\nb\r\nccc\n\r\n\nc\rr\nlast"[..]);
-        let lines = std::iter::from_fn(|| read_line(&mut input, 1).unwrap());
+        let mut input = BufReader::with_capacity(8, &b"a\nb\r\nccc\n\r\n\nc\rr\nlast\r"[..]);
+        let lines = (1..).map_while(|number| read_line(&mut input, number).unwrap());
         let expected = ["a", "b", "ccc", "", "", "c\rr", "last"];
         assert_eq!(lines.collect::<Vec<_>>(), expected);
     }

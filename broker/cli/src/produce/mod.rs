@@ -128,6 +128,17 @@ async fn send_all(
                     .encode(&mut read)
                     .map_err(|why| format!("{}: {why}", name()))?;
             }
+            if let Some(ms) = read.timestamp_ms {
+                producer
+                    .rules()
+                    .check_timestamp(ms, now_ms)
+                    .map_err(|why| {
+                        format!(
+                            "{}: {why}; raise retention.ms, or use --timestamp now",
+                            name()
+                        )
+                    })?;
+            }
             for warning in warnings.check(&read, now_ms) {
                 exit::note(&warning);
             }

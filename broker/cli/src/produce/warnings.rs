@@ -4,9 +4,12 @@ use std::collections::BTreeSet;
 
 use chronik_client::json_record::{ImportedRecord, RecordReader};
 use chronik_client::producer::TopicRules;
-use chronik_client::units::{LIKELY_SECONDS, format_duration};
+use chronik_client::units::LIKELY_SECONDS;
 
 use super::input::Input;
+
+/// The default of `retention.ms`.
+const DEFAULT_RETENTION_MS: i64 = 7 * 86_400_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Warning {
@@ -14,7 +17,7 @@ enum Warning {
     Export,
     SeveralTopics,
     ReplacedTimestamp,
-    Expired,
+    UnknownRetention,
     Seconds,
 }
 
@@ -80,18 +83,17 @@ impl Warnings {
                 )
             });
         }
-        match (record.timestamp_ms, self.rules.retention_ms) {
-            (Some(_), _) if self.rules.replaces_timestamps => {
+        match record.timestamp_ms {
+            Some(_) if self.rules.replaces_timestamps => {
                 warn(Warning::ReplacedTimestamp, &|| {
                     "the topic has message.timestamp.type=LogAppendTime, so the timestamps of the records are lost".to_owned()
                 });
             }
-            (Some(ms), Some(retention)) if (0..now_ms - retention).contains(&ms) => {
-                warn(Warning::Expired, &|| {
-                    format!(
-                        "records are older than the topic's retention.ms ({}), and may be deleted within minutes; raise it, or use --timestamp now",
-                        format_duration(std::time::Duration::from_millis(retention as u64))
-                    )
+            Some(ms)
+                if !self.rules.is_known && (0..now_ms - DEFAULT_RETENTION_MS).contains(&ms) =>
+            {
+                warn(Warning::UnknownRetention, &|| {
+                    "records are older than the default retention of 7d, and may be deleted within minutes; to check the topic's own, this needs DESCRIBE_CONFIGS on it".to_owned()
                 });
             }
             _ => {}
@@ -109,25 +111,28 @@ fn is_exported(line: &[u8]) -> bool {
 mod tests {
     use super::*;
 
-    /// The warnings about some exported records, at the time 10 000.
+    /// The warnings about some exported records, a week after the time 10 000.
     fn warnings(rules: TopicRules, json: &str) -> Vec<String> {
         let mut warnings = Warnings::new(rules, &Input::Json);
         let mut reader = RecordReader::new(json.as_bytes());
         let records = std::iter::from_fn(|| reader.read().unwrap());
-        records.flat_map(|it| warnings.check(&it, 10_000)).collect()
+        records
+            .flat_map(|it| warnings.check(&it, 10_000 + DEFAULT_RETENTION_MS))
+            .collect()
     }
 
     #[test]
-    fn timestamps_that_are_replaced_expired_or_in_seconds_are_reported_once() {
+    fn timestamps_that_are_replaced_or_in_seconds_are_reported_once() {
         let at = |ms: i64| format!(r#"{{"timestamp":{ms},"value":""}}"#).repeat(2);
         let rules = |replaces_timestamps| TopicRules {
             replaces_timestamps,
-            retention_ms: Some(1000),
+            is_known: true,
             ..TopicRules::default()
         };
         assert!(warnings(rules(false), &(at(9_000) + &at(-1))).is_empty());
-        let expired = warnings(rules(false), &at(8_999));
-        assert!(matches!(&expired[..], [it] if it.contains("retention.ms (1s)")));
+        let old = warnings(TopicRules::default(), &at(9_999));
+        assert!(matches!(&old[..], [it] if it.contains("DESCRIBE_CONFIGS")));
+        assert!(warnings(TopicRules::default(), &at(10_000)).is_empty());
         let seconds = warnings(rules(false), &at(1_798_264_800));
         assert!(matches!(&seconds[..], [it] if it.contains("looks like seconds")));
         let replaced = warnings(rules(true), &at(0));

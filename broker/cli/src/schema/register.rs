@@ -13,6 +13,7 @@ use chronik_schema::{Format, MAX_SCHEMA_BYTES, Reference, code};
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 
+use crate::args::ZERO_BYTE;
 use crate::output::Output;
 use crate::registry_access::{Selector, parse};
 use crate::{Failure, exit};
@@ -186,6 +187,9 @@ fn read(path: &Path) -> io::Result<String> {
         )));
     }
     let text = decode_text(&bytes).or_else(|why| with_foreign_comments(&bytes).ok_or(why))?;
+    if text.contains('\0') {
+        return Err(io::Error::other(format!("it {ZERO_BYTE}")));
+    }
     if text.trim().is_empty() {
         return Err(io::Error::other("it is empty"));
     }

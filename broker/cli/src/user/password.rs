@@ -7,6 +7,7 @@ use chronik_base::io::text::decode_text;
 use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, tcgetattr, tcsetattr};
 
 use crate::Failure;
+use crate::args::ZERO_BYTE;
 
 /// The longest input, in bytes. A terminal's line is not longer.
 const MAX_BYTES: usize = 4096;
@@ -16,15 +17,26 @@ pub(super) fn read(user: &str, file: Option<&Path>) -> Result<String, Failure> {
         Some(path) => match std::fs::File::open(path) {
             Ok(file) => (
                 format!("--password-file {}", path.display()),
-                only_line(file),
+                saved_line(file),
             ),
             // What was given may be the password itself.
             Err(why) => ("the file in --password-file".to_owned(), Err(why)),
         },
         None if io::stdin().is_terminal() => ("the terminal".to_owned(), ask_twice(user)),
-        None => ("standard input".to_owned(), only_line(io::stdin())),
+        None => ("standard input".to_owned(), saved_line(io::stdin())),
     };
     password.map_err(|why| Failure::Usage(format!("no password from {source}: {why}")))
+}
+
+/// A password from a file or a pipe. An editor does not show blanks at its ends, so they may be there by accident.
+fn saved_line(input: impl Read) -> io::Result<String> {
+    let password = only_line(input)?;
+    if password.trim() != password {
+        return Err(io::Error::other(
+            "it begins or ends with white space; remove that, or type the password at the prompt if it belongs to it",
+        ));
+    }
+    Ok(password)
 }
 
 /// The input without the end of its line. Blanks belong to the password.
@@ -38,9 +50,8 @@ fn only_line(input: impl Read) -> io::Result<String> {
     }
     match decode_text(&bytes)?.trim_end_matches(['\r', '\n']) {
         "" => Err(io::Error::other("it is empty")),
-        text if text.contains(['\r', '\n', '\0']) => {
-            Err(io::Error::other("it must be one line of text"))
-        }
+        text if text.contains('\0') => Err(io::Error::other(format!("it {ZERO_BYTE}"))),
+        text if text.contains(['\r', '\n']) => Err(io::Error::other("it must be one line of text")),
         text => Ok(text.to_owned()),
     }
 }
@@ -78,6 +89,15 @@ fn ask(prompt: &str) -> io::Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_saved_password_has_no_white_space_at_its_ends() {
+        assert_eq!(saved_line("p ä\r\n".as_bytes()).unwrap(), "p ä");
+        for text in ["p \n", "p\t", " p\n", "p\u{a0}\r\n"] {
+            let error = saved_line(text.as_bytes()).expect_err(text);
+            assert!(error.to_string().contains("white space"), "{error}");
+        }
+    }
 
     #[test]
     fn a_password_is_one_line_however_it_was_saved() {

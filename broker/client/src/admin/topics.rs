@@ -78,11 +78,13 @@ pub async fn create_topic(
     let response = send_change(client, &request, |it| Some(it.topics.first()?.error_code)).await?;
     let attempt = || format!("create topic {}", spec.name);
     let result = single(response.topics, attempt)?;
-    check(attempt, result.error_code, result.error_message.as_deref()).needs(
-        AclOperation::Create,
-        ResourceType::Topic,
+    check_topic(
         &spec.name,
-    )?;
+        attempt,
+        result.error_code,
+        result.error_message.as_deref(),
+    )
+    .needs(AclOperation::Create, ResourceType::Topic, &spec.name)?;
     Ok(CreatedTopic {
         partitions: result.num_partitions,
         replication_factor: result.replication_factor,

@@ -1,6 +1,7 @@
 //! The settings of a topic that concern its producers.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use chronik_base::record::Compression;
 use chronik_base::record::batch::HEADER_BYTES;
@@ -9,6 +10,7 @@ use chronik_protocol::ErrorCode;
 use crate::admin::topic_configs;
 use crate::records::{self, MAX_RECORD_BYTES, ProducerRecord};
 use crate::retry::retry;
+use crate::units::{LIKELY_SECONDS, format_duration};
 use crate::{ClientError, NetworkClient};
 
 /// The message for a record without a key in a compacted topic.
@@ -23,6 +25,7 @@ pub fn is_missing_key(error: &ClientError) -> bool {
 /// not describe the topic's settings; then only the broker checks the records.
 #[derive(Debug, Clone, Default)]
 pub struct TopicRules {
+    pub is_known: bool,
     /// The largest size of a batch, after compression.
     pub max_message_bytes: Option<usize>,
     pub needs_keys: bool,
@@ -50,11 +53,30 @@ impl TopicRules {
         };
         let deletes = value("cleanup.policy").contains("delete");
         Ok(Self {
+            is_known: true,
             max_message_bytes: value("max.message.bytes").parse().ok(),
             needs_keys: value("cleanup.policy").contains("compact"),
             replaces_timestamps: value("message.timestamp.type") == "LogAppendTime",
             retention_ms: (value("retention.ms").parse().ok()).filter(|ms| deletes && *ms >= 0),
         })
+    }
+
+    /// Refuses a timestamp that retention has passed already. A broker would store the record, and delete it
+    /// within minutes.
+    pub fn check_timestamp(&self, ms: i64, now_ms: i64) -> Result<(), String> {
+        let retention = self.retention_ms.filter(|_| !self.replaces_timestamps);
+        let Some(retention) = retention.filter(|it| (0..now_ms - it).contains(&ms)) else {
+            return Ok(());
+        };
+        let hint = if LIKELY_SECONDS.contains(&ms) {
+            ", which looks like seconds but counts milliseconds,"
+        } else {
+            ""
+        };
+        Err(format!(
+            "the timestamp {ms}{hint} is older than the topic's retention.ms ({}), so the record has expired already",
+            format_duration(Duration::from_millis(retention.unsigned_abs()))
+        ))
     }
 
     /// The largest size of the records of a batch.
@@ -97,6 +119,25 @@ impl TopicRules {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_timestamp_is_refused_only_if_retention_would_delete_its_record() {
+        let check = |retention_ms, replaces_timestamps, ms| {
+            let rules = TopicRules {
+                replaces_timestamps,
+                retention_ms,
+                ..TopicRules::default()
+            };
+            rules.check_timestamp(ms, 10_000)
+        };
+        let expired = check(Some(1000), false, 8_999).unwrap_err();
+        assert!(expired.contains("retention.ms (1s)"), "{expired}");
+        assert_eq!(check(Some(1000), false, 9_000), Ok(()));
+        assert_eq!(check(Some(1000), false, -1), Ok(()));
+        assert_eq!(check(Some(1000), true, 0), Ok(()));
+        assert_eq!(check(Some(i64::MAX), false, 0), Ok(()));
+        assert_eq!(check(None, false, 0), Ok(()));
+    }
 
     #[test]
     fn a_record_is_too_large_exactly_if_its_batch_is() {

@@ -79,13 +79,14 @@ fn mirror_rule_24_a_fail_back_does_not_take_over_an_outdated_retention() {
 #[test]
 fn mirror_rules_21_and_24_records_that_are_past_the_retention_need_no_flag() {
     let (east, west) = (Site::start("east", 1), Site::start("west", 1));
-    east.done("topic create t --config retention.ms=3600000");
+    east.done("topic create t");
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     let old_ms = now.as_millis() - 7_200_000;
     // The second record keeps the segment from expiring.
     let records = format!("{{\"timestamp\":{old_ms},\"value\":\"old\"}}\n{{\"value\":\"new\"}}\n");
     east.run("produce t --input json", &records)
         .expect_success();
+    east.done("topic config t --set retention.ms=3600000");
     west.take_over(&east);
     east.done("topic delete-records t --before-offset 1");
     east.copy(&west, "--fail-back");

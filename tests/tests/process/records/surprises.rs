@@ -55,7 +55,7 @@ fn open_and_aborted_transactions_are_pointed_out() {
         run(&node, committed, "").stdout == "a\nb\n"
     });
     assert_eq!(run(&node, committed, "").stderr, "");
-    let export = "consume t --from-beginning --exit-at-end --output json";
+    let export = "consume t --from-beginning --exit-at-end --output json --read-uncommitted";
     expect(
         run(&node, export, ""),
         0,
@@ -66,6 +66,104 @@ fn open_and_aborted_transactions_are_pointed_out() {
         run(&node, "consume t --last 1 -e", "").expect_success(),
         "b\n"
     );
+}
+
+#[test]
+fn an_export_has_no_aborted_records_and_waits_for_an_open_transaction() {
+    let node = Node::start_with(&[("transaction.state.log.num.partitions", "1")]);
+    node.create_topic("t", 1, 1);
+    let producer = create_transactional_producer(&node, "app");
+    let begin = |value: &str| {
+        producer.begin_transaction().expect("none is open");
+        let record = FutureRecord::<str, str>::to("t").payload(value);
+        drop(producer.send_result(record).expect("the queue has room"));
+        producer.flush(WAIT_TIMEOUT).expect("it is written");
+    };
+    begin("aborted");
+    producer.abort_transaction(WAIT_TIMEOUT).expect("aborted");
+    begin("open");
+    node.produce("t", "plain\n");
+    let mut export = Command::new(chronik_binary())
+        .args(["consume", "t", "--from-beginning", "-e", "--output", "json"])
+        .args(["--bootstrap", &node.bootstrap()])
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("chronik can be started");
+    let mut notes = BufReader::new(export.stderr.take().expect("stderr was piped")).lines();
+    let note = notes.next().expect("there is a note").expect("it is text");
+    assert!(note.contains("t-0 waits at offset 2"), "{note}");
+    producer
+        .commit_transaction(WAIT_TIMEOUT)
+        .expect("committed");
+    let output = export.wait_with_output().expect("it is our child");
+    assert!(output.status.success(), "{output:?}");
+    let exported = String::from_utf8(output.stdout).expect("it is text");
+    run(&node, "produce copy --input json", &exported).expect_success();
+    assert_eq!(node.consume_all("copy"), "open\nplain\n");
+}
+
+#[test]
+fn records_that_have_expired_already_are_refused() {
+    let node = Node::start_default();
+    let old = format!(
+        r#"{{"timestamp":{},"value":"old"}}"#,
+        Time::now().ms() - 8 * 86_400_000
+    );
+    let records = format!("{{\"value\":\"new\"}}\n{old}\n");
+    let texts = [
+        "line 2",
+        "retention.ms (7d)",
+        "expired",
+        "written: only record 1",
+    ];
+    expect(run(&node, "produce t --input json", &records), 1, &texts);
+    let texts = ["expired", "nothing was written"];
+    expect(run(&node, "produce t --timestamp 8d", "old\n"), 1, &texts);
+    assert_eq!(node.consume_all("t"), "new\n");
+
+    run(&node, "produce t --input json --timestamp now", &old).expect_success();
+    run(&node, "topic config t --set retention.ms=9d", "").expect_success();
+    run(&node, "produce t --input json", &old).expect_success();
+    assert_eq!(node.consume_all("t"), "new\nold\nold\n");
+}
+
+#[test]
+fn an_input_that_would_be_misread_is_refused_with_the_cause() {
+    let node = Node::start_default();
+    for (command, input, code, cause) in [
+        ("produce t", "a\rb\r", 1, "carriage return"),
+        (
+            "produce t",
+            "a\0\n\0b\0\n\0",
+            1,
+            "UTF-16 without a byte-order mark",
+        ),
+        (
+            "produce t --input json",
+            "{\0}\0",
+            1,
+            "UTF-16 without a byte-order mark",
+        ),
+        (
+            "group reset g --from-file /dev/stdin",
+            "t\0,\0",
+            2,
+            "UTF-16",
+        ),
+        ("user create u", "secret \n", 2, "white space"),
+    ] {
+        expect(run(&node, command, input), code, &[cause]);
+    }
+    assert_eq!(node.consume_all("t"), "");
+}
+
+#[test]
+fn a_reserved_topic_name_is_called_that() {
+    let node = Node::start_default();
+    for command in ["produce __meta", "consume __commit", "topic create __meta"] {
+        expect(run(&node, command, ""), 1, &["the name is reserved"]);
+    }
 }
 
 /// Sets a quota, in bytes per second, for clients without a login.
