@@ -166,7 +166,7 @@ async fn describe(client: &NetworkClient, id: String, global: &GlobalArgs) -> Re
 
 async fn abort(client: &NetworkClient, id: &str, dry_run: bool) -> Result<ActionResult, Failure> {
     let described = admin::describe_transaction(client, id).await?;
-    let state = described.transaction_state;
+    let state = &described.transaction_state;
     if state.as_str() != "Ongoing" {
         let detail = format!("it is {state}, not Ongoing");
         return Ok(ActionResult::new("unchanged", "transaction", id).with_detail(detail));
@@ -175,8 +175,11 @@ async fn abort(client: &NetworkClient, id: &str, dry_run: bool) -> Result<Action
         let detail = "what it has not committed would be aborted";
         return Ok(ActionResult::new("would fence", "producer", id).with_detail(detail));
     }
-    admin::fence_producer(client, id, described.transaction_timeout_ms).await?;
-    // The producer may have committed in the meantime.
+    if !admin::abort_transaction(client, &described).await? {
+        let detail = "it has ended in the meantime";
+        return Ok(ActionResult::new("unchanged", "transaction", id).with_detail(detail));
+    }
+    // A producer of transaction version 1 may have committed at the last moment.
     let detail = "what it had not committed is aborted";
     Ok(ActionResult::new("fenced", "producer", id).with_detail(detail))
 }

@@ -21,7 +21,7 @@ pub(crate) struct ResetArgs {
     /// Name of the group
     group: String,
     /// Change only the offsets of this topic, or of these partitions; may be repeated (default: all
-    /// in which the group has offsets)
+    /// partitions of the topics in which the group has offsets)
     #[arg(short, long, value_name = "TOPIC[:PARTITION,…]")]
     topic: Vec<PartitionSelection>,
     /// Reset to the first record

@@ -62,7 +62,7 @@ pub use topics::{
     CreatedTopic, PartitionReassignment, TopicSpec, add_partitions, alter_reassignments,
     create_topic, delete_topic, list_reassignments,
 };
-pub use transactions::{OPEN_STATES, describe_transaction, fence_producer, list_transactions};
+pub use transactions::{OPEN_STATES, abort_transaction, describe_transaction, list_transactions};
 pub use users::{ScramUser, delete_credential, list_users, set_credential};
 
 use super::error::check;

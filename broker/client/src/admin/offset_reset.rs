@@ -1,7 +1,7 @@
 //! Resets the offsets of a group of any type: first a plan with the old and the new offsets, then
 //! the change.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_base::security::acl::AclOperation;
@@ -96,7 +96,8 @@ pub async fn group_offsets(
 }
 
 /// Computes the new offsets of the selected partitions, and changes nothing. Without a selection
-/// they are those of [`ResetTarget::Offsets`], or else those in which the group has an offset.
+/// they are those of [`ResetTarget::Offsets`], or else all partitions of the topics in which the group
+/// has an offset. Only existing offsets can be shifted, so [`ResetTarget::Shift`] selects just those.
 pub async fn plan_offset_reset(
     client: &Arc<NetworkClient>,
     group: &GroupOffsets,
@@ -106,7 +107,15 @@ pub async fn plan_offset_reset(
     let selections: Vec<PartitionSelection> = match target {
         _ if !selections.is_empty() => selections.to_vec(),
         ResetTarget::Offsets(offsets) => offsets.keys().map(Into::into).collect(),
-        _ => group.offsets.keys().map(Into::into).collect(),
+        ResetTarget::Shift(_) => group.offsets.keys().map(Into::into).collect(),
+        _ => {
+            let topics: BTreeSet<&String> = group.offsets.keys().map(|(topic, _)| topic).collect();
+            let whole = |topic: &String| PartitionSelection {
+                topic: topic.clone(),
+                partitions: None,
+            };
+            topics.into_iter().map(whole).collect()
+        }
     };
     let partitions = select_partitions(client, &selections, AclOperation::Read).await?;
     let time = match target {

@@ -32,6 +32,14 @@ const MAX_HEADERS: usize = 1000;
 const STEP_RECORDS: usize = 50_000;
 /// The parameters of the search.
 const SEARCH: [&str; 6] = ["topic", "q", "match", "partition", "from", "at"];
+/// The values of `committed`.
+const ISOLATION_LEVELS: [(&str, &str); 2] = [
+    (
+        "true",
+        "Committed records, up to the first open transaction",
+    ),
+    ("false", "Also records of aborted and open transactions"),
+];
 /// With the byte-order mark, spreadsheets read UTF-8.
 const CSV_HEAD: &str =
     "\u{feff}partition,offset,time,transaction,key,key_encoding,value,value_encoding,headers\r\n";
@@ -71,10 +79,7 @@ impl View for Export {
                             .placeholder("all records")
                             .hint("The first ones of the list. A file has at most 16 MiB.")
                             .input())
-                        label.check {
-                            input type="checkbox" name="committed" value="true" checked;
-                            "Only what a consumer with read_committed gets"
-                        }
+                        (Field::new(cx, "committed", "Transactions").select(&ISOLATION_LEVELS))
                         @if cx.params().get("q").is_some() {
                             (form::checkbox(cx, "skip_unreadable", "Skip records that can't be searched completely"))
                         }
@@ -98,11 +103,24 @@ pub(crate) async fn download(cx: &Context<'_>) -> Result<Download, Failure> {
     let limit = cx.params().number("limit")?.unwrap_or(usize::MAX);
     let topic = record_query::readable_topic(cx).await?;
     let source = TopicSource::new(cx.viewer, &topic);
+    // An import would turn aborted records into committed ones.
+    let is_chosen = cx.params().get("committed").is_some();
     let Query {
         mut search,
         offline_partitions,
+        held_back_offsets,
         ..
-    } = Query::new(cx.params(), &source).await?;
+    } = Query::new(
+        cx.params(),
+        &source,
+        !is_chosen || cx.params().flag("committed"),
+    )
+    .await?;
+    if held_back_offsets > 0 && !is_chosen {
+        return Err(Failure::unavailable(
+            "Nothing was exported, because a transaction is open. Try again when it has ended, or export only the records before it (committed=true).",
+        ));
+    }
     if !offline_partitions.is_empty() {
         let partitions = partition_ranges(&offline_partitions);
         return Err(Failure::unavailable(format!(

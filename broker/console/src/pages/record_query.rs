@@ -45,7 +45,11 @@ pub(super) struct Query {
 }
 
 impl Query {
-    pub(super) async fn new(params: &Params, source: &TopicSource<'_>) -> Result<Self, Failure> {
+    pub(super) async fn new(
+        params: &Params,
+        source: &TopicSource<'_>,
+        committed_only: bool,
+    ) -> Result<Self, Failure> {
         let start = params.choice("from", &STARTS.map(|(name, _, start)| (name, start)))?;
         let all = 0..source.topic.partitions.len() as i32;
         let mut partitions: Vec<i32> = match params.number("partition")? {
@@ -61,7 +65,7 @@ impl Query {
         let filter = Filter::from_params(params)?;
         let mut ranges = promptly(source.ranges(&partitions)).await?;
         let mut held_back_offsets = 0;
-        if params.flag("committed") {
+        if committed_only {
             let stable = promptly(source.stable_offsets(&partitions)).await?;
             ranges.retain(|partition, range| {
                 let end = stable
@@ -88,6 +92,8 @@ impl Query {
         for (partition, range) in &mut ranges {
             range.start = match firsts.get(partition) {
                 Some(..0) => range.end,
+                // The partition was truncated or created again, so any of its records may be new.
+                Some(first) if start == Start::Live && *first > range.end => range.start,
                 Some(first) => range.start.max(*first).min(range.end),
                 None => range.start,
             };
@@ -98,7 +104,7 @@ impl Query {
             Start::Oldest | Start::Time | Start::Offset => Direction::Forward,
         };
         let mut search = Search::new(direction, ranges, filter);
-        search.committed_only = params.flag("committed");
+        search.committed_only = committed_only;
         Ok(Self {
             start,
             search,

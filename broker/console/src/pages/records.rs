@@ -66,7 +66,7 @@ impl Step {
             mut search,
             offline_partitions,
             held_back_offsets,
-        } = Query::new(cx.params(), &source).await?;
+        } = Query::new(cx.params(), &source, cx.params().flag("committed")).await?;
         let (offsets, is_live) = (search.size(), start == Start::Live);
         let is_update = is_live && cursor.is_some();
         search.limit = match search.filter {

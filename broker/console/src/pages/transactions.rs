@@ -210,6 +210,7 @@ impl View for Abort {
         let it = &self.transaction;
         let fields = html! {
             p { "This discards what the transaction has written, and fences its producer, which has to start again." }
+            input type="hidden" name="started_at_ms" value=(it.started_at_ms);
             dl.facts {
                 dt { "Transactional id" } dd { (text::name(&it.id)) }
                 dt { "State" } dd { (it.state) }
@@ -230,14 +231,23 @@ impl Action for Abort {
     const DONE: &'static str = "The producer was fenced. What it had not committed is aborted.";
 
     async fn perform(cx: &Context<'_>) -> Result<Outcome, Failure> {
-        let Self { transaction: it } = Self::load(cx).await?;
-        if !it.is_ongoing() {
+        let (client, params) = (&cx.viewer.client, cx.params());
+        let current = admin::describe_transaction(client, params.name("id")?).await?;
+        // A script that does not say which transaction it means gets the current one.
+        let shown: Option<i64> = params.number("started_at_ms")?;
+        let state = current.transaction_state.as_str();
+        if shown.is_none() && state != "Ongoing" {
             return Err(Failure::bad_request(format!(
-                "The transaction is {}, so there is nothing to abort.",
-                it.state
+                "The transaction is {state}, so there is nothing to abort."
             )));
         }
-        admin::fence_producer(&cx.viewer.client, &it.id, it.timeout_ms).await?;
+        if shown.is_some_and(|ms| ms != current.transaction_start_time_ms)
+            || !admin::abort_transaction(client, &current).await?
+        {
+            return Err(Failure::bad_request(
+                "That transaction has ended. Nothing was aborted.",
+            ));
+        }
         Ok(Url::new("/transactions").into())
     }
 }
