@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use super::Failure;
 use super::access::AccessArgs;
 use super::args::GlobalArgs;
+use super::confirm::ConfirmArgs;
 use super::output::{ActionResult, cell_or_dash, table};
 use super::settings::{self, SettingArgs};
 
@@ -20,6 +21,8 @@ pub(super) enum BrokerCommand {
         node: Option<i32>,
         #[command(flatten)]
         settings: SettingArgs,
+        #[command(flatten)]
+        confirm: ConfirmArgs,
         #[command(flatten)]
         access: AccessArgs,
     },
@@ -69,16 +72,19 @@ pub(super) async fn run(command: BrokerCommand, global: &GlobalArgs) -> Result<(
         BrokerCommand::Config {
             node,
             settings,
+            confirm,
             access,
         } => match (access.admin(), node) {
-            (Some(admin), None) => settings::run_at_admin_port(admin, settings, global).await,
+            (Some(admin), None) => {
+                settings::run_at_admin_port(admin, settings, confirm, global).await
+            }
             (Some(_), Some(_)) => Err(Failure::Usage(
                 "--admin only reaches the settings for all brokers; leave out the node id"
                     .to_owned(),
             )),
             (None, _) => {
                 let resource = node.map_or(ConfigResource::AllBrokers, ConfigResource::Broker);
-                settings::run(resource, settings, global).await
+                settings::run(resource, settings, Some(confirm), global).await
             }
         },
         BrokerCommand::LogDirs(args) => show_log_dirs(args, global).await,

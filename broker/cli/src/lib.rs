@@ -28,6 +28,7 @@ mod output;
 mod produce;
 mod progress;
 mod quota;
+mod record_loss;
 mod recover_quorum;
 pub mod reference;
 mod registry_access;

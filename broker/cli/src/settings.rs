@@ -15,8 +15,9 @@ use serde::Serialize;
 
 use super::admin_service::AdminArgs;
 use super::args::{GlobalArgs, parse_setting};
+use super::confirm::ConfirmArgs;
 use super::output::ActionResult;
-use super::{Failure, exit};
+use super::{Failure, exit, record_loss};
 
 /// An hour. A shorter retention in a plain number was probably meant as seconds.
 const SHORT_RETENTION_MS: u64 = 3_600_000;
@@ -88,9 +89,11 @@ pub(super) async fn describe(
     Ok(settings.into_iter().map(row).collect())
 }
 
+/// `confirm` is `None` for a resource whose settings delete no records.
 pub(super) async fn run(
     resource: ConfigResource,
     args: SettingArgs,
+    confirm: Option<ConfirmArgs>,
     global: &GlobalArgs,
 ) -> Result<(), Failure> {
     let values = plain_values(&args.set)?;
@@ -100,9 +103,16 @@ pub(super) async fn run(
     }
     check_unset_names(&client, &resource, &args.unset, global).await?;
     let changes = changes(values, &args.unset);
-    admin::alter_configs(&client, &resource, &changes, args.dry_run)
-        .await
-        .map_err(|why| with_suggestion(why, &resource, &args.set))?;
+    let alter = async |validate_only| {
+        let altered = admin::alter_configs(&client, &resource, &changes, validate_only).await;
+        altered.map_err(|why| with_suggestion(why, &resource, &args.set))
+    };
+    if !args.dry_run && confirm.is_some_and(ConfirmArgs::asks) {
+        // A refusal comes before the question.
+        alter(true).await?;
+        record_loss::confirm_settings(&client, &resource, &changes).await?;
+    }
+    alter(args.dry_run).await?;
     print_changes(resource, &changes, &args, global)
 }
 
@@ -110,6 +120,7 @@ pub(super) async fn run(
 pub(super) async fn run_at_admin_port(
     admin: AdminArgs,
     args: SettingArgs,
+    confirm: ConfirmArgs,
     global: &GlobalArgs,
 ) -> Result<(), Failure> {
     let values = plain_values(&args.set)?;
@@ -147,8 +158,12 @@ pub(super) async fn run_at_admin_port(
         reset: args.unset.clone(),
         validate_only: args.dry_run,
     };
+    let changes = changes(values, &args.unset);
+    if !args.dry_run && confirm.asks() {
+        record_loss::confirm_defaults_uncounted(&changes)?;
+    }
     client.set_configs(request).await?;
-    print_changes(resource, &changes(values, &args.unset), &args, global)
+    print_changes(resource, &changes, &args, global)
 }
 
 fn print_settings(rows: &[SettingRow], global: &GlobalArgs) -> Result<(), Failure> {

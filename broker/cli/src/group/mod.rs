@@ -71,7 +71,7 @@ pub(super) async fn run(command: GroupCommand, global: &GlobalArgs) -> Result<()
         GroupCommand::List(args) => list::run(args, global).await,
         GroupCommand::Describe(args) => describe::run(args, global).await,
         GroupCommand::Config { group, settings } => {
-            settings::run(ConfigResource::Group(group), settings, global).await
+            settings::run(ConfigResource::Group(group), settings, None, global).await
         }
         GroupCommand::Reset(args) => reset::run(args, global).await,
         GroupCommand::DeleteOffsets(args) => delete_offsets(args, global).await,

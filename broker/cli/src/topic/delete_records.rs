@@ -8,7 +8,8 @@ use chronik_protocol::ErrorCode;
 use clap::Args;
 
 use crate::args::{GlobalArgs, parse_file};
-use crate::{Failure, exit};
+use crate::confirm::ConfirmArgs;
+use crate::{Failure, exit, record_loss};
 
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("bound").required(true))]
@@ -37,6 +38,8 @@ pub(crate) struct DeleteRecordsArgs {
     /// Only show the new start offsets
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
 }
 
 impl DeleteRecordsArgs {
@@ -75,6 +78,9 @@ pub(super) async fn run(args: DeleteRecordsArgs, global: &GlobalArgs) -> Result<
         exit::note(&format!("the time is {time}"));
     }
     if !args.dry_run {
+        if args.confirm.asks() {
+            record_loss::confirm_records(&deletions)?;
+        }
         admin::delete_records(&client, &deletions)
             .await
             .inspect_err(|why| {

@@ -17,10 +17,11 @@ use serde::Serialize;
 
 use super::access::AccessArgs;
 use super::args::{GlobalArgs, parse_setting};
+use super::confirm::ConfirmArgs;
 use super::delete::delete_each;
 use super::output::{ActionResult, cell_or_dash, count_of};
 use super::settings::{self, SettingArgs};
-use super::{Failure, exit};
+use super::{Failure, exit, record_loss};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TopicCommand {
@@ -85,6 +86,8 @@ pub(super) struct ConfigArgs {
     name: String,
     #[command(flatten)]
     settings: SettingArgs,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
 }
 
 #[derive(Debug, Args)]
@@ -111,6 +114,8 @@ pub(super) struct DeleteArgs {
     /// Only check that the topics exist
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
 }
 
 pub(super) async fn run(command: TopicCommand, global: &GlobalArgs) -> Result<(), Failure> {
@@ -119,7 +124,13 @@ pub(super) async fn run(command: TopicCommand, global: &GlobalArgs) -> Result<()
         TopicCommand::Create(args) => create(args, global).await,
         TopicCommand::Describe(args) => describe::run(args, global).await,
         TopicCommand::Config(args) => {
-            settings::run(ConfigResource::Topic(args.name), args.settings, global).await
+            settings::run(
+                ConfigResource::Topic(args.name),
+                args.settings,
+                Some(args.confirm),
+                global,
+            )
+            .await
         }
         TopicCommand::AddPartitions(args) => add_partitions(args, global).await,
         TopicCommand::DeleteRecords(args) => delete_records::run(args, global).await,
@@ -297,6 +308,19 @@ async fn check_deletion(client: &NetworkClient, name: &str) -> Result<(), Client
 
 async fn delete(args: DeleteArgs, global: &GlobalArgs) -> Result<(), Failure> {
     let client = global.connect().await?;
+    if !args.dry_run && args.confirm.asks() {
+        let mut doomed = Vec::new();
+        for name in &args.names {
+            match check_deletion(&client, name).await {
+                // The deletion reports these.
+                Err(why)
+                    if why.is(ErrorCode::UnknownTopicOrPartition)
+                        || why.is(ErrorCode::PolicyViolation) => {}
+                _ => doomed.push(name.clone()),
+            }
+        }
+        record_loss::confirm_deletion(&client, doomed).await?;
+    }
     let delete = async |name: &str| {
         if args.dry_run {
             check_deletion(&client, name).await

@@ -20,6 +20,7 @@ mod partitions;
 mod quorum;
 mod quotas;
 mod record_deletion;
+mod retention;
 mod share_groups;
 mod streams_group;
 mod topics;
@@ -57,6 +58,7 @@ pub use partitions::{PartitionSelection, select_partitions};
 pub use quorum::voter_addresses;
 pub use quotas::{Quotas, alter_quotas, list_quotas};
 pub use record_deletion::{DeletionBound, RecordDeletion, delete_records, plan_record_deletion};
+pub use retention::{RETENTION_SETTINGS, RecordLoss, StricterRetention};
 pub use share_groups::{ShareOffsets, alter_share_offsets, share_offsets};
 pub use topics::{
     CreatedTopic, PartitionReassignment, TopicSpec, add_partitions, alter_reassignments,

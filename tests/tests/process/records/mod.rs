@@ -4,6 +4,7 @@
 mod export;
 mod jobs;
 mod positions;
+mod questions;
 mod surprises;
 
 use chronik_tests::{CommandOutput, Node};
