@@ -28,6 +28,8 @@ pub enum PlantedBug {
     /// A leader appends other records at the offsets of those that it had sent when its disk refused
     /// them.
     SentOffsetReused,
+    /// A leader accepts any sequence from a producer that it does not know.
+    AnyFirstSequence,
     /// A follower continues its log although its leader has purged tombstones or markers after its end.
     StaleReplicaResumes,
     /// A leader that has lost the end of its log makes its followers truncate theirs.
@@ -95,7 +97,7 @@ pub enum PlantedBug {
 }
 
 impl PlantedBug {
-    pub const OF_REPLICATION: [Self; 8] = [
+    pub const OF_REPLICATION: [Self; 9] = [
         Self::AckBeforeFlush,
         Self::NoTruncation,
         Self::CommittedIsrOnly,
@@ -104,6 +106,7 @@ impl PlantedBug {
         Self::WipedElectable,
         Self::CompactionAboveHighWatermark,
         Self::SentOffsetReused,
+        Self::AnyFirstSequence,
     ];
 
     pub const OF_COORDINATORS: [Self; 7] = [

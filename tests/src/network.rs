@@ -130,7 +130,16 @@ impl Network {
 
     /// Drops the packets between a host and the others that meet a condition of nftables. `None` ends that.
     pub fn drop_packets(&self, host: usize, condition: Option<&str>) {
-        // The receivers drop them, because a sender would get an error.
+        self.filter_packets(host, condition.map(|it| format!("{it} drop")).as_deref());
+    }
+
+    /// Answers the packets between a host and the others with an ICMP error, as some firewalls do, or ends that.
+    pub fn reject_packets(&self, host: usize, is_rejected: bool) {
+        self.filter_packets(host, is_rejected.then_some("meta l4proto tcp reject"));
+    }
+
+    fn filter_packets(&self, host: usize, rule: Option<&str>) {
+        // The receivers apply the rule, because a sender would get an error.
         let links = self
             .other_hosts(host)
             .flat_map(|other| [(host, other), (other, host)]);
@@ -142,9 +151,7 @@ impl Network {
                 format!("flush chain {chain}"),
             ];
             let source = self.address(from);
-            commands.extend(
-                condition.map(|it| format!("add rule {chain} ip saddr {source} {it} drop")),
-            );
+            commands.extend(rule.map(|it| format!("add rule {chain} ip saddr {source} {it}")));
             ip(&[
                 "netns",
                 "exec",

@@ -139,7 +139,13 @@ pub fn produce_header() -> Vec<u8> {
 
 /// Produces a record batch to partition 0 of a topic, and returns the error code.
 pub fn produce(client: &mut RawConnection, topic: &str, batch: &[u8]) -> i16 {
-    let body = [
+    let response = client.request(api_key::PRODUCE, 3, &produce_body(topic, batch));
+    produce_error(&response, topic)
+}
+
+/// The body of a Produce request of version 3 for partition 0 of a topic.
+pub fn produce_body(topic: &str, batch: &[u8]) -> Vec<u8> {
+    [
         &produce_header()[..],
         &1_i32.to_be_bytes(),
         &encode_string(topic),
@@ -147,10 +153,13 @@ pub fn produce(client: &mut RawConnection, topic: &str, batch: &[u8]) -> i16 {
         &0_i32.to_be_bytes(),
         &encode_bytes(batch),
     ]
-    .concat();
-    let response = client.request(api_key::PRODUCE, 3, &body);
+    .concat()
+}
+
+/// The error code in the response to such a request.
+pub fn produce_error(response: &[u8], topic: &str) -> i16 {
     // Before it are the topic count, the topic, the partition count and the partition.
-    read_i16(&response, 4 + (2 + topic.len()) + 4 + 4)
+    read_i16(response, 4 + (2 + topic.len()) + 4 + 4)
 }
 
 /// The body of a Fetch request for up to 100 MiB of partition 0 of a topic.

@@ -33,7 +33,7 @@ settings! {
         chronik_group_memory_bytes: Option<i64> = Long "chronik.group.memory.bytes", None, AtLeast(1), ClusterWide,
             "[Limit](../operate/limits.md) for the groups, members and offsets that a node coordinates, in bytes. The default is an eighth of its memory. Kafka has no such setting.";
         chronik_health_enable: bool = Boolean "chronik.health.enable", Some("true"), Any, ClusterWide,
-            "Whether the controller [degrades](../operate/failures.md#a-degraded-node) a node that slows down applications, and a node that is cut off sends its clients away. Kafka has no such setting.";
+            "Whether the controller [degrades](../operate/failures.md#a-degraded-node) a node that slows down applications, and a node that is cut off stops acknowledging acks=1 and sends its clients away. Kafka has no such setting.";
         chronik_max_producer_states: Option<i64> = Long "chronik.max.producer.states", None, AtLeast(1), ClusterWide,
             "[Limit](../operate/limits.md) for the pairs of a producer and a partition on a node. The default is one for each 4 KiB of its memory. Kafka has no such setting.";
         chronik_max_replicas: Option<i32> = Int "chronik.max.replicas", None, AtLeast(1), ClusterWide,
@@ -41,7 +41,7 @@ settings! {
         chronik_mirror_throttled_rate: Option<i64> = Long "chronik.mirror.throttled.rate", None, AtLeast(1), ClusterWide,
             "Rate at which each node copies from the sources of [mirrors](../operate/mirroring.md), in bytes per second. Kafka has no such setting.";
         chronik_producer_eviction_idle_ms: i32 = Int "chronik.producer.eviction.idle.ms", Some("300000"), AtLeast(1), ClusterWide,
-            "How long a producer must have been idle before a node that is near `chronik.max.producer.states` may [evict](../operate/limits.md#producers) it, in ms. It should be at least the producers' `delivery.timeout.ms`. Kafka has no such setting.";
+            "How long a producer must have been idle before a node that is near `chronik.max.producer.states` may [evict](../operate/limits.md#producers) it, in ms. Kafka has no such setting.";
         chronik_rebuild_after_ms: i64 = Long "chronik.rebuild.after.ms", Some("-1"), AtLeast(-1), ClusterWide,
             "How long a node must be away before the controller [rebuilds](../operate/rebuilds.md) its replicas on other nodes, in ms. -1 turns that off. Kafka has no such setting.";
         chronik_rebuild_disk_limit_percent: i32 = Int "chronik.rebuild.disk.limit.percent", Some("85"), Between(1, 100), ClusterWide,

@@ -1,7 +1,9 @@
 //! The checker knows what clients and nodes have seen, and finds contradictions. These rules must
 //! hold:
 //! - Acknowledged records stay, each one once and in order.
+//! - No record of an idempotent producer is stored unless all its earlier ones are.
 //! - A record that a consumer has read never changes or disappears.
+//! - Records whose deletion was acknowledged never return.
 //! - The replicas of a partition are equal up to their high watermarks.
 //! - There is one leader in each leader epoch.
 //! - Each replica that can be elected has all committed records.
@@ -58,6 +60,8 @@ struct PartitionHistory {
     log_start: i64,
     /// The end of the records that administrators have deleted.
     deleted_end: i64,
+    /// The end of the last deletion that was acknowledged, and the newest leader epoch at that time.
+    acked_deletion: Option<(i64, LeaderEpoch)>,
     /// The newest leader epoch in which a record was acknowledged.
     last_acked_epoch: Option<LeaderEpoch>,
     acked: BTreeMap<i64, RecordValue>,
@@ -174,6 +178,7 @@ impl Checker {
             cleanup,
             log_start: 0,
             deleted_end: 0,
+            acked_deletion: None,
             last_acked_epoch: None,
             acked: BTreeMap::new(),
             read: BTreeMap::new(),
@@ -195,6 +200,30 @@ impl Checker {
     pub(super) fn record_deletion(&self, partition: TopicPartition, end: i64) {
         self.with_partition(partition, |partition| {
             partition.deleted_end = partition.deleted_end.max(end);
+        });
+    }
+
+    /// Records that the deletion of the records before `end` was acknowledged.
+    pub(super) fn record_acked_deletion(&self, partition: TopicPartition, end: i64) {
+        let deletion = self.newest_epoch(partition).map(|epoch| (end, epoch));
+        self.with_partition(partition, |partition| {
+            partition.acked_deletion = partition.acked_deletion.max(deletion);
+        });
+    }
+
+    /// Checks that a leader serves no records whose deletion was acknowledged before its epoch.
+    pub(super) fn check_log_start(&self, id: TopicPartition, epoch: LeaderEpoch, start: Offset) {
+        self.check(|history| {
+            let Some(partition) = history.partitions.get(&id) else {
+                return Ok(());
+            };
+            match partition.acked_deletion {
+                Some((end, deleted_in)) if deleted_in < epoch && start.get() < end => Err(format!(
+                    "{} starts at offset {start} in epoch {epoch}, but the deletion up to {end} was acknowledged",
+                    partition.name
+                )),
+                _ => Ok(()),
+            }
         });
     }
 
@@ -376,6 +405,26 @@ impl PartitionHistory {
         Ok(())
     }
 
+    /// Checks that a log from which nothing was removed lacks no record of an idempotent producer, up to its
+    /// last one.
+    fn check_sequences(&self, node: i32, records: &[(i64, RecordValue)]) -> Result<(), String> {
+        // Only their records count as acknowledged.
+        let producers = self.acked.values().map(|it| (it.producer, 0));
+        let mut next_numbers: BTreeMap<u64, u64> = producers.collect();
+        for (offset, value) in records {
+            if let Some(next) = next_numbers.get_mut(&value.producer) {
+                if value.number != *next {
+                    return Err(format!(
+                        "{} at node {node}: {value:?} at offset {offset} has overtaken record {next} of its producer",
+                        self.name
+                    ));
+                }
+                *next += 1;
+            }
+        }
+        Ok(())
+    }
+
     /// Checks that a log has all acknowledged and read records, in the order of each producer.
     fn check_completeness(
         &self,
@@ -404,6 +453,9 @@ impl PartitionHistory {
                     "{name} at node {node}: {value:?} at offset {offset} is out of order"
                 ));
             }
+        }
+        if self.cleanup != CleanupPolicy::Compaction && start == 0 && self.given_up.is_empty() {
+            self.check_sequences(node, records)?;
         }
         for (event, known) in [("acknowledged", &self.acked), ("read", &self.read)] {
             for (offset, value) in known.range(start..) {

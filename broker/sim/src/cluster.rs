@@ -252,6 +252,9 @@ impl Cluster {
                 if let Some(epoch) = partition.led_epoch() {
                     self.checker
                         .record_leader(partition.id(), epoch, node.process);
+                    let log_start = partition.offsets().log_start;
+                    self.checker
+                        .check_log_start(partition.id(), epoch, log_start);
                 }
             }
         }

@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use chronik_base::ids::{NodeId, Offset, TopicPartition};
+use chronik_base::ids::{NodeId, TopicPartition};
 use chronik_core::log::LogOffsets;
 use chronik_core::metadata::{Command, ConfigResource, Degradation, ElectionKind, Move, Outcome};
+use chronik_kafka::testing::{decoded, encoded};
+use kafka_wire::{DeleteRecordsRequest, DeleteRecordsResponse, KafkaRequest as _};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -14,6 +16,7 @@ use super::cluster::Cluster;
 use super::coordinators::plan::SCRATCH_TOPIC;
 use super::damage::DamageState;
 use super::network::Latency;
+use super::requests::{CLIENT_ADDRESS, delete_records_request, handle};
 use super::scenario::{CleanupPolicy, Fault, TopicPlan};
 use super::sick_nodes::maintenance;
 use super::trace::note;
@@ -286,12 +289,16 @@ impl Nemesis {
             if cluster.env.scenario.damage.is_some() {
                 cluster.checker.allow_gaps_below(id, end);
             }
-            Some((
-                end,
-                partition
-                    .delete_records(Offset::new(end))
-                    .map_err(|error| error.to_string()),
-            ))
+            // Not through the network, because the topic's name may mean another topic by then.
+            let request = encoded(&delete_records_request(&plan.name, id, end), 2);
+            let key = DeleteRecordsRequest::API_KEY.value();
+            let body = handle(node, CLIENT_ADDRESS, key, 2, request).await?;
+            let response: DeleteRecordsResponse = decoded(&body, 2);
+            let error = response.topics[0].partitions[0].error_code;
+            if error == 0 {
+                cluster.checker.record_acked_deletion(id, end);
+            }
+            Some((end, error))
         });
         let result = result.await;
         note!(

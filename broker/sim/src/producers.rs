@@ -1,17 +1,20 @@
 //! The producers of a run. Like those of Kafka, they are idempotent, and send a batch again until it
 //! is acknowledged.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_base::ids::{LeaderEpoch, NodeId, ProducerEpoch, ProducerId, TopicPartition};
+use chronik_base::ids::{LeaderEpoch, NodeId, Offset, ProducerEpoch, ProducerId, TopicPartition};
 use chronik_base::record::{BatchBuilder, Compression};
-use chronik_core::log::{AppendError, LogAppendInfo};
-use chronik_core::stream::{AckWaiter, Acks, Partition, PartitionError};
-use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use chronik_core::log::LogAppendInfo;
+use chronik_core::stream::Acks;
+use chronik_kafka::session::Session;
+use chronik_kafka::testing::{decoded, encoded};
+use chronik_protocol::{ErrorCode, ResponseBody};
+use futures::future::BoxFuture;
+use kafka_wire::{KafkaRequest as _, ProduceRequest, ProduceResponse};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
@@ -19,10 +22,16 @@ use super::checker::RecordValue;
 use super::clock::START_MS;
 use super::cluster::Cluster;
 use super::machine::ServingNode;
+use super::requests::{CLIENT_ADDRESS, is_retriable, produce_request, start};
 use super::trace::note;
 
 /// Maximum random addition to the timeout of a produce request.
 const MAX_ACK_TIMEOUT_MS: u64 = 8_000;
+const PRODUCE_VERSION: i16 = 13;
+/// No other cluster gives out the producer ids from here on.
+const FIRST_PRODUCER_ID: i64 = 1 << 41;
+/// A producer that starts again adds this to its id.
+const RESTART_STEP: u64 = 10_000;
 
 pub(super) struct Producer {
     cluster: Arc<Cluster>,
@@ -30,10 +39,6 @@ pub(super) struct Producer {
     acks: Acks,
     /// The next sequence number of each partition.
     next_sequence: BTreeMap<TopicPartition, u64>,
-    /// The partitions that have acknowledged a batch. Before, the leader does not know the
-    /// producer, and accepts any first sequence number. So the producer sends one batch at a time,
-    /// as in Kafka.
-    initialized: BTreeSet<TopicPartition>,
     /// The supposed leader of each partition.
     leaders: BTreeMap<TopicPartition, i32>,
 }
@@ -51,7 +56,8 @@ enum SendResult {
 struct BatchResponse {
     /// The epoch in which the node was the leader when it received the batch.
     epoch: Option<LeaderEpoch>,
-    result: Result<LogAppendInfo, PartitionError>,
+    /// An error is its code.
+    result: Result<LogAppendInfo, i16>,
 }
 
 struct ProducerBatch {
@@ -66,7 +72,6 @@ impl Producer {
             id,
             acks,
             next_sequence: BTreeMap::new(),
-            initialized: BTreeSet::new(),
             leaders: BTreeMap::new(),
         }
     }
@@ -78,6 +83,11 @@ impl Producer {
             if !partitions.is_empty() {
                 let index = self.cluster.rng.below(partitions.len() as u64) as usize;
                 self.send_batches(partitions[index].0, &stop).await;
+            }
+            if self.max_in_flight() > 1 && self.cluster.chance(10) {
+                // So that faults meet the first batches of producers.
+                self.id += RESTART_STEP;
+                self.next_sequence.clear();
             }
             let pause = Duration::from_micros(self.cluster.rng.below(80_000));
             if stop.run_until_cancelled(sleep(pause)).await.is_none() {
@@ -100,7 +110,7 @@ impl Producer {
         let now_ms = START_MS + self.cluster.env.trace.elapsed().as_millis() as i64;
         let mut builder = BatchBuilder::new(Compression::None);
         if self.acks == Acks::All {
-            let id = ProducerId::new(self.id as i64);
+            let id = ProducerId::new(FIRST_PRODUCER_ID + self.id as i64);
             builder = builder.idempotent(id, ProducerEpoch::new(0), *sequence as i32);
         }
         for value in &values {
@@ -115,8 +125,8 @@ impl Producer {
     }
 
     /// Maximum number of unacknowledged batches of a partition.
-    fn max_in_flight(&self, partition: TopicPartition) -> usize {
-        if self.acks == Acks::All && self.initialized.contains(&partition) {
+    fn max_in_flight(&self) -> usize {
+        if self.acks == Acks::All {
             self.cluster.env.scenario.max_in_flight
         } else {
             1
@@ -126,7 +136,7 @@ impl Producer {
     /// Sends some batches to a partition. With acks=all, each is sent again until it is
     /// acknowledged. Otherwise it is sent once.
     async fn send_batches(&mut self, partition: TopicPartition, stop: &CancellationToken) {
-        let max_in_flight = self.max_in_flight(partition);
+        let max_in_flight = self.max_in_flight();
         let mut remaining = if max_in_flight > 1 {
             1 + self.cluster.rng.below(3 * max_in_flight as u64)
         } else {
@@ -134,6 +144,9 @@ impl Producer {
         };
         // The batches in flight, in order. `None` for those that are done.
         let mut in_flight: VecDeque<Option<ProducerBatch>> = VecDeque::new();
+        // Java's producer sends new batches to a new leader while an earlier one waits at the old leader.
+        let is_new = !self.next_sequence.contains_key(&partition);
+        let mut is_first_lost = is_new && remaining > 1 && self.cluster.chance(20);
         loop {
             while in_flight.pop_front_if(|batch| batch.is_none()).is_some() {}
             while remaining > 0 && in_flight.len() < max_in_flight {
@@ -144,7 +157,8 @@ impl Producer {
                 return;
             }
             let unacknowledged: Vec<_> = in_flight.iter().flatten().collect();
-            let results = self.send(partition, &unacknowledged).await;
+            let lost = usize::from(std::mem::take(&mut is_first_lost));
+            let results = self.send(partition, &unacknowledged, lost).await;
             let mut needs_retry = false;
             for (batch, result) in in_flight
                 .iter_mut()
@@ -172,14 +186,13 @@ impl Producer {
     }
 
     fn record_acked(
-        &mut self,
+        &self,
         partition: TopicPartition,
         epoch: LeaderEpoch,
         appended: LogAppendInfo,
         batch: Option<ProducerBatch>,
     ) {
         if let Some(ProducerBatch { values, .. }) = batch.filter(|_| self.acks == Acks::All) {
-            self.initialized.insert(partition);
             self.cluster
                 .checker
                 .record_acked(partition, epoch, appended, &values);
@@ -196,7 +209,7 @@ impl Producer {
         let batch = self.next_batch(partition);
         let deadline = Instant::now() + timeout;
         while Instant::now() < deadline {
-            match self.send(partition, &[&batch]).await.pop() {
+            match self.send(partition, &[&batch], 0).await.pop() {
                 Some(SendResult::Acknowledged(appended, epoch)) => {
                     self.record_acked(partition, epoch, appended, Some(batch));
                     return true;
@@ -224,11 +237,13 @@ impl Producer {
         Some(node)
     }
 
-    /// Sends batches to the leader, one after the other. Returns a result for each.
+    /// Sends batches to the leader, one after the other, except the first `lost` ones. Returns a result for
+    /// each.
     async fn send(
         &mut self,
         partition: TopicPartition,
         batches: &[&ProducerBatch],
+        lost: usize,
     ) -> Vec<SendResult> {
         let Some(leader) = self.leader(partition) else {
             self.leaders.remove(&partition);
@@ -237,7 +252,7 @@ impl Producer {
         let (acks, cluster) = (self.acks, self.cluster.clone());
         let timeout = Duration::from_millis(500 + cluster.rng.below(MAX_ACK_TIMEOUT_MS));
         let produce = async |node: &ServingNode| {
-            produce(&cluster, node, partition, batches, acks, timeout).await
+            produce(&cluster, node, partition, &batches[lost..], acks, timeout).await
         };
         let Ok(responses) = cluster.call(&leader, produce).await else {
             return self.results_without_response(partition, batches);
@@ -247,9 +262,11 @@ impl Producer {
             if lost_percent > 0 && cluster.chance(lost_percent) {
                 return self.retry_if_partition_exists(partition);
             }
-            self.evaluate(partition, &leader, index == 0, response)
+            self.evaluate(partition, &leader, lost + index == 0, response)
         });
-        results.collect()
+        let mut all = self.results_without_response(partition, &batches[..lost]);
+        all.extend(results);
+        all
     }
 
     /// Decides what a response means. `is_first` if all earlier batches were acknowledged.
@@ -268,50 +285,38 @@ impl Producer {
         else {
             return self.retry_if_partition_exists(partition);
         };
-        match result {
-            Ok(appended) => SendResult::Acknowledged(appended, epoch),
-            // A deposed leader that does not know of its successor lacks the batches that the
-            // successor has acknowledged.
-            Err(PartitionError::Append(AppendError::OutOfOrderSequence { .. }))
-                if !is_first || cluster.checker.has_acked_since(partition, epoch) =>
-            {
-                self.retry_if_partition_exists(partition)
-            }
-            // As in Kafka, a node forgets producers with its next start if their batches were
-            // deleted from the log.
-            Err(PartitionError::Append(AppendError::OutOfOrderSequence { .. }))
-                if cluster.env.scenario.max_in_flight > 1
-                    && cluster.checker.has_deleted(partition) =>
-            {
-                SendResult::GiveUp
-            }
-            Err(PartitionError::Append(AppendError::OutOfOrderSequence { expected, got })) => {
-                if cluster.partitions().iter().any(|(it, _)| *it == partition) {
-                    let violation = format!(
-                        "node {} rejects sequence number {got} of producer {} for {partition:?} and expects {expected}, but all earlier batches were acknowledged",
-                        leader.process.machine, self.id
-                    );
-                    cluster.checker.report_violation(violation);
-                }
-                SendResult::GiveUp
-            }
-            Err(PartitionError::Append(error @ (AppendError::DiskFull | AppendError::Closed))) => {
-                note!(
-                    cluster.env.trace,
-                    "producer {} gets an error from node {}: {error}",
-                    self.id,
-                    leader.process.machine
-                );
-                self.retry_if_partition_exists(partition)
-            }
-            Err(PartitionError::Append(error)) => {
-                cluster
-                    .checker
-                    .report_violation(format!("a valid batch is rejected: {error}"));
-                SendResult::GiveUp
-            }
-            Err(_) => self.retry_if_partition_exists(partition),
+        let code = match result {
+            Ok(appended) => return SendResult::Acknowledged(appended, epoch),
+            Err(code) => code,
+        };
+        let (node, id) = (leader.process.machine, self.id);
+        if code == ErrorCode::KafkaStorageError.code() {
+            note!(
+                cluster.env.trace,
+                "producer {id} gets a storage error from node {node}"
+            );
         }
+        if is_retriable(code) {
+            return self.retry_if_partition_exists(partition);
+        }
+        if code != ErrorCode::OutOfOrderSequenceNumber.code() {
+            let violation = format!("a valid batch is rejected with error {code}");
+            cluster.checker.report_violation(violation);
+            return SendResult::GiveUp;
+        }
+        // A deposed leader that does not know of its successor lacks the batches that the successor has
+        // acknowledged.
+        if !is_first || cluster.checker.has_acked_since(partition, epoch) {
+            return self.retry_if_partition_exists(partition);
+        }
+        // A replica that begins at the log start knows only the later ones of a producer's batches.
+        let may_be_deleted = self.max_in_flight() > 1 && cluster.checker.has_deleted(partition);
+        if !may_be_deleted && cluster.partitions().iter().any(|(it, _)| *it == partition) {
+            cluster.checker.report_violation(format!(
+                "node {node} rejects a batch of producer {id} for {partition:?} as out of order, but all earlier batches were acknowledged"
+            ));
+        }
+        SendResult::GiveUp
     }
 
     fn results_without_response(
@@ -339,53 +344,36 @@ impl Producer {
     }
 }
 
-/// Passes the acknowledgement of a batch to the request that waits for it.
-struct AckSender(Mutex<Option<oneshot::Sender<Result<(), PartitionError>>>>);
-
-impl AckWaiter for AckSender {
-    fn settled(&self, _slot: u32, outcome: Result<(), PartitionError>) {
-        if let Some(sender) = self.0.lock().take() {
-            // The request may have timed out.
-            let _ = sender.send(outcome);
-        }
-    }
-}
-
-/// A batch that a node has received, and that waits for its acknowledgement unless it was rejected.
+/// A batch that a node has received, and whose response may wait for the acknowledgement.
 struct ReceivedBatch {
     epoch: Option<LeaderEpoch>,
-    appended:
-        Result<(LogAppendInfo, oneshot::Receiver<Result<(), PartitionError>>), PartitionError>,
+    records: u64,
+    response: Option<BoxFuture<'static, Option<ResponseBody>>>,
     deadline: Instant,
 }
 
 impl ReceivedBatch {
-    fn append(partition: &Partition, batch: &ProducerBatch, acks: Acks, timeout: Duration) -> Self {
-        let epoch = partition.led_epoch();
-        let accepted = chronik_core::stream::testing::append(partition, batch.bytes.clone(), acks);
-        let appended = accepted.map(|accepted| {
-            let (sender, acked) = oneshot::channel();
-            let waiter = Arc::new(AckSender(Mutex::new(Some(sender))));
-            partition.when_acked(&accepted, acks, waiter, 0);
-            (accepted.appended, acked)
-        });
-        Self {
-            epoch,
-            appended,
-            deadline: Instant::now() + timeout,
-        }
-    }
-
     async fn response(self) -> BatchResponse {
-        let result = match self.appended {
-            Err(error) => Err(error),
-            Ok((appended, acked)) => match timeout_at(self.deadline, acked).await {
-                Ok(Ok(outcome)) => outcome.map(|()| appended),
-                // The request has timed out, or the partition was removed. For the producer this is
-                // the same as NOT_LEADER, because it sends the batch again.
-                Ok(Err(_)) | Err(_) => Err(PartitionError::NotLeader),
-            },
+        let body = match self.response {
+            Some(response) => timeout_at(self.deadline, response).await.ok().flatten(),
+            None => None,
         };
+        let result = body.map_or(Err(ErrorCode::RequestTimedOut.code()), |body| {
+            let response: ProduceResponse = decoded(&body, PRODUCE_VERSION);
+            let partition = &response.responses[0].partition_responses[0];
+            if partition.error_code != 0 {
+                return Err(partition.error_code);
+            }
+            let base_offset = Offset::new(partition.base_offset);
+            // The topics have their producers' timestamps, so only a retry gets one.
+            let log_append_time_ms = Some(partition.log_append_time_ms).filter(|ms| *ms >= 0);
+            Ok(LogAppendInfo {
+                base_offset,
+                end_offset: base_offset.plus(self.records),
+                log_append_time_ms,
+                duplicate: log_append_time_ms.is_some(),
+            })
+        });
         BatchResponse {
             epoch: self.epoch,
             result,
@@ -393,8 +381,8 @@ impl ReceivedBatch {
     }
 }
 
-/// Appends batches at a node, with a pause before each but the first, and waits for the
-/// acknowledgements.
+/// Sends batches to a node on one connection, with a pause before each but the first, and waits for the
+/// responses.
 async fn produce(
     cluster: &Cluster,
     node: &ServingNode,
@@ -403,20 +391,30 @@ async fn produce(
     acks: Acks,
     timeout: Duration,
 ) -> Vec<BatchResponse> {
-    let mut received = Vec::new();
+    let (session, mut received) = (Session::anonymous(CLIENT_ADDRESS), Vec::new());
     for (index, batch) in batches.iter().enumerate() {
         if index > 0 {
             let max_us = if cluster.chance(10) { 500_000 } else { 20_000 };
             sleep(Duration::from_micros(cluster.rng.below(max_us))).await;
         }
-        let partition = node.partitions.get(&id).filter(|_| !node.has_ended());
-        received.push(match partition {
-            Some(partition) => ReceivedBatch::append(&partition, batch, acks, timeout),
-            None => ReceivedBatch {
-                epoch: None,
-                appended: Err(PartitionError::NotLeader),
-                deadline: Instant::now(),
-            },
+        let epoch = node.partitions.get(&id).and_then(|it| it.led_epoch());
+        let mut request = produce_request(id, None, batch.bytes.clone());
+        request.acks = if acks == Acks::All { -1 } else { 1 };
+        request.timeout_ms = timeout.as_millis() as i32;
+        let (key, body) = (
+            ProduceRequest::API_KEY.value(),
+            encoded(&request, PRODUCE_VERSION),
+        );
+        let response = if node.has_ended() {
+            None
+        } else {
+            start(node, session.clone(), key, PRODUCE_VERSION, body).await
+        };
+        received.push(ReceivedBatch {
+            epoch,
+            records: batch.values.len() as u64,
+            response,
+            deadline: Instant::now() + timeout,
         });
     }
     let mut responses = Vec::new();

@@ -13,8 +13,12 @@ use chronik_kafka::request_handler::{
 use chronik_kafka::session::Session;
 use chronik_kafka::testing::{decoded, encoded, wire_id};
 use chronik_protocol::{ErrorCode, ResponseBody, StrBytes, message};
+use futures::future::{BoxFuture, FutureExt as _};
+use kafka_wire::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_wire::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_wire::{FindCoordinatorRequest, ProduceRequest, RequestResponsePair};
+use kafka_wire::{
+    DeleteRecordsRequest, FindCoordinatorRequest, ProduceRequest, RequestResponsePair,
+};
 use tokio::time::{sleep, timeout};
 
 use super::CHECK_INTERVAL;
@@ -25,7 +29,7 @@ use super::scenario::{CleanupPolicy, TopicPlan};
 pub(super) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 pub(super) const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(1_500);
-const CLIENT_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9);
+pub(super) const CLIENT_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9);
 
 /// After these errors a client looks for the node again, and retries its request.
 pub(super) const RETRIABLE_ERRORS: [ErrorCode; 14] = [
@@ -57,24 +61,40 @@ pub(super) async fn handle(
     version: i16,
     body: Bytes,
 ) -> Option<ResponseBody> {
+    start(node, Session::anonymous(client), key, version, body)
+        .await?
+        .await
+}
+
+/// Like `handle`, but returns when the connection may start its next request.
+pub(super) async fn start(
+    node: &ServingNode,
+    session: Arc<Session>,
+    key: i16,
+    version: i16,
+    body: Bytes,
+) -> Option<BoxFuture<'static, Option<ResponseBody>>> {
     let started = node.broker.start(ApiRequest {
         api: node.broker.api(key)?,
         version,
         client_id: "client".into(),
-        session: Session::anonymous(client),
+        session,
         body,
     });
     let response = match started.expect("the clients send valid requests") {
-        StartedRequest::Pipelined(response) => response.await,
-        StartedRequest::Deferred(request) => request.await.await,
-        StartedRequest::Serial(response) | StartedRequest::Cancellable(response) => response.await,
+        StartedRequest::Pipelined(response) => response.boxed(),
+        StartedRequest::Deferred(request) => request.await.boxed(),
+        StartedRequest::Serial(response) | StartedRequest::Cancellable(response) => {
+            std::future::ready(response.await).boxed()
+        }
     };
-    match response {
+    let body = |response| match response {
         ApiResponse::Send(body) => Some(body),
         ApiResponse::NoOp | ApiResponse::CloseConnection | ApiResponse::AuthenticationFailed(_) => {
             None
         }
-    }
+    };
+    Some(response.map(body).boxed())
 }
 
 /// A request with acks=all for one batch, of version 13.
@@ -94,6 +114,24 @@ pub(super) fn produce_request(
         topic_data: vec![message!(TopicProduceData {
             topic_id: wire_id(id.topic),
             partition_data: vec![partition],
+        })],
+    })
+}
+
+/// A request to delete the records of a partition of `topic` below an offset.
+pub(super) fn delete_records_request(
+    topic: &str,
+    id: TopicPartition,
+    offset: i64,
+) -> DeleteRecordsRequest {
+    message!(DeleteRecordsRequest {
+        timeout_ms: 1_000,
+        topics: vec![message!(DeleteRecordsTopic {
+            name: topic.into(),
+            partitions: vec![message!(DeleteRecordsPartition {
+                partition_index: id.partition.get(),
+                offset,
+            })],
         })],
     })
 }

@@ -283,6 +283,11 @@ fn planted_bugs_are_found() {
 }
 
 #[test]
+fn a_batch_that_overtakes_the_first_one_of_its_producer_is_found() {
+    assert_found(PlantedBug::AnyFirstSequence, Scenario::from_seed, None);
+}
+
+#[test]
 fn rule_18_an_offset_that_is_used_twice_in_an_epoch_is_found() {
     let sequence = Some(FaultSequence::LeaderLosesSentRecords);
     assert_found(PlantedBug::SentOffsetReused, Scenario::from_seed, sequence);

@@ -18,10 +18,11 @@ pub(super) use super::dir_status::LogCounters;
 use super::error::LogError;
 use super::format::DataFormat;
 use super::health::EndState;
+use super::producer_state::EVICTED_BATCHES_PER_PRODUCER;
 use super::read_ahead::ReadAheadPool;
 use super::set_aside::SetAside;
 use super::shutdown::ShutdownSignal;
-use crate::wal::{GroupCommitWal, WalError};
+use crate::wal::{DiscardedRounds, GroupCommitWal, WalError};
 
 /// The disk, the WAL and the bookkeeping that all logs of a data directory share.
 pub(super) struct LogContext {
@@ -39,6 +40,8 @@ pub(super) struct LogContext {
     /// Directory for the bytes that recovery removes from logs.
     pub damaged_dir: PathBuf,
     pub set_aside_by_recovery: Mutex<Vec<SetAside>>,
+    /// Each log takes its appends when it is opened.
+    pub discarded_rounds: Mutex<DiscardedRounds>,
     /// What a log gets that is opened or created now.
     pub end_state: Mutex<EndState>,
     pub delayed_deletions: Mutex<Vec<DelayedDeletion>>,
@@ -67,6 +70,15 @@ impl LogContext {
     /// The limit for the producers of all logs of the node.
     pub(super) fn producer_limit(&self) -> &Arc<Limit> {
         &self.status.node.producer_limit
+    }
+
+    /// Counts the batches of evicted producers, in all logs of the node.
+    pub(super) fn evicted_batches(&self) -> &Arc<Limit> {
+        &self.status.node.evicted_batches
+    }
+
+    pub(super) fn max_evicted_batches(&self) -> u64 {
+        (self.producer_limit().max()).saturating_mul(EVICTED_BATCHES_PER_PRODUCER)
     }
 
     pub(super) fn remote_policy(&self) -> RemotePolicy {

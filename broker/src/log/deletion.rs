@@ -19,6 +19,7 @@ pub const DELETION_REASONS: &[&str] = &[
     LOCAL_RETENTION,
     COMPACTION,
     TruncationReason::Uncommitted.name(),
+    TruncationReason::Unreplicated.name(),
     TruncationReason::Recopy.name(),
     TruncationReason::UncleanElection.name(),
     TruncationReason::UndefendedRecords.name(),
@@ -56,7 +57,7 @@ pub enum StartReason {
     Leader,
     /// The source of a mirror has deleted them.
     MirrorSource,
-    /// Raft has committed this log start with the uploads.
+    /// Raft has committed this log start, for DeleteRecords or with the uploads.
     Metadata,
     /// The topic is no longer tiered, and these records are only in the object store.
     TieringDisabled,
@@ -80,6 +81,8 @@ impl StartReason {
 pub enum TruncationReason {
     /// The leader lacks these records. Each is above the high watermark, or below the new start.
     Uncommitted,
+    /// Like `Uncommitted`, but this node may have acknowledged them with acks=1.
+    Unreplicated,
     /// The leader has the committed records, or has compacted them away, and sends its log again.
     Recopy,
     /// The leader lacks committed records from before an unclean election or an accepted loss.
@@ -96,6 +99,7 @@ impl TruncationReason {
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Uncommitted => "uncommitted",
+            Self::Unreplicated => "unreplicated",
             Self::Recopy => "recopy",
             Self::UncleanElection => "unclean_election",
             Self::UndefendedRecords => "old_cluster_version",
@@ -106,14 +110,16 @@ impl TruncationReason {
 
     /// Whether the reason holds for a log with these offsets that will end at `end`.
     pub(super) fn allows(self, log: &LogOffsets, end: Offset) -> bool {
-        self != Self::Uncommitted || log.high_watermark <= end.max(log.local_start)
+        !matches!(self, Self::Uncommitted | Self::Unreplicated)
+            || log.high_watermark <= end.max(log.local_start)
     }
 
-    /// Whether committed records may go of which no other copy is left. They are set aside.
-    pub(super) fn may_take_last_copy(self) -> bool {
+    /// Whether acknowledged records may go of which no other copy is left. They are set aside.
+    pub(crate) fn may_take_last_copy(self) -> bool {
         match self {
             Self::Uncommitted | Self::Recopy => false,
-            Self::UncleanElection
+            Self::Unreplicated
+            | Self::UncleanElection
             | Self::UndefendedRecords
             | Self::RemoteLog
             | Self::MirrorReset => true,
@@ -190,6 +196,7 @@ pub(super) fn record(log: &str, reason: &'static str, offsets: Range<Offset>, by
     if [
         StartReason::DeleteRecords.name(),
         StartReason::Leader.name(),
+        StartReason::Metadata.name(),
     ]
     .contains(&reason)
     {

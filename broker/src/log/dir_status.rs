@@ -16,6 +16,8 @@ use super::health::DamagedLogs;
 #[derive(Debug, Clone)]
 pub struct NodeLogState {
     pub(super) producer_limit: Arc<Limit>,
+    /// Only counts. Its maximum follows from the other limit.
+    pub(super) evicted_batches: Arc<Limit>,
     pub(super) counters: Arc<LogCounters>,
     pub(super) topic_stats: Arc<BrokerTopicStats>,
     pub(super) remote_policy: Arc<Mutex<RemotePolicy>>,
@@ -29,6 +31,7 @@ impl Default for NodeLogState {
     fn default() -> Self {
         Self {
             producer_limit: Limit::new(LimitKind::ProducerStates),
+            evicted_batches: Limit::new(LimitKind::ProducerStates),
             counters: Arc::default(),
             topic_stats: Arc::default(),
             remote_policy: Arc::default(),

@@ -44,6 +44,12 @@ pub enum AppendError {
     /// The producer's sequence numbers have a gap.
     #[error("out of order sequence: expected {expected}, got {got}")]
     OutOfOrderSequence { expected: i32, got: i32 },
+    /// An earlier batch of the producer may be missing (rule first-batch). The append must be retried.
+    #[error(
+        "the partition does not know this producer, whose batch begins with sequence {0}, not 0: \
+         the batch is accepted when the producer retries it, after any earlier ones"
+    )]
+    UnconfirmedSequence(i32),
     /// A newer instance of the producer has fenced this one.
     #[error("producer epoch {got} is fenced by epoch {current}")]
     InvalidProducerEpoch {

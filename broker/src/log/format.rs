@@ -18,6 +18,8 @@ pub(super) enum FormatFeature {
     SealedSegments,
     /// Changes are appended to the checkpoint.
     CheckpointSections,
+    /// Producer snapshots have the last batches of evicted producers.
+    EvictedProducers,
 }
 
 impl FormatFeature {
@@ -26,6 +28,7 @@ impl FormatFeature {
             Self::PurgedEnds => 4,
             Self::CheckpointCopy => 5,
             Self::UnlistedSegments | Self::SealedSegments | Self::CheckpointSections => 6,
+            Self::EvictedProducers => 7,
         }
     }
 }

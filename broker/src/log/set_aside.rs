@@ -11,16 +11,19 @@ use chronik_base::io::disk::{
 };
 
 use super::context::LogContext;
-use super::deletion::{SET_ASIDE_LIMIT, SetAsideReason};
+use super::deletion::{SET_ASIDE_LIMIT, SetAsideReason, TruncationReason};
 use super::error::{LogError, is_lost_content};
+use super::files::replace_file;
+use crate::wal::DiscardedAppend;
 
 /// Below the data directory.
 pub(super) const DAMAGED_DIR: &str = "damaged/logs";
 /// The oldest copies are deleted while all have more bytes, or are more files: first those of torn
-/// tails, because each crash leaves some. The newest one stays.
+/// tails and then those of unreplicated ones, because each crash leaves some. The newest one stays.
 const MAX_BYTES: u64 = 1 << 30;
 const MAX_FILES: usize = 1000;
 const TORN_SUFFIX: &str = ".torn";
+const UNREPLICATED_SUFFIX: &str = ".unreplicated";
 /// Files with this suffix are never deleted, and don't count for the limits.
 const UNEXPLAINED_SUFFIX: &str = ".unexplained";
 const CHUNK_BYTES: usize = 64 << 10;
@@ -41,6 +44,7 @@ fn suffix(reason: SetAsideReason) -> &'static str {
         SetAsideReason::Unexplained => UNEXPLAINED_SUFFIX,
         SetAsideReason::Leftover => ".leftover",
         SetAsideReason::Damaged => "",
+        SetAsideReason::Truncated(TruncationReason::Unreplicated) => UNREPLICATED_SUFFIX,
         SetAsideReason::Truncated(_) => ".truncated",
     }
 }
@@ -60,6 +64,18 @@ pub(super) fn keep_copy(
         reason,
         copy(context, segment, bytes, suffix(reason)),
     );
+}
+
+/// Like [`keep_copy`], for bytes that have not reached their segment.
+pub(super) fn keep_append(context: &LogContext, append: &DiscardedAppend, reason: SetAsideReason) {
+    let (disk, dir) = (&*context.disk, &context.damaged_dir);
+    // The segment's own end may be set aside from the same position.
+    let name = copy_name(context, &append.path, append.position) + ".journal" + suffix(reason);
+    let path = dir.join(name);
+    let kept = create_dir_durably(disk, dir)
+        .and_then(|()| replace_file(disk, &path, &append.data))
+        .map(|()| Some((path, append.data.len() as u64)));
+    report(&append.path, append.position, reason, kept);
 }
 
 /// Moves a whole segment, which needs no space for its bytes. A failure is only logged, as in
@@ -198,7 +214,8 @@ fn delete_oldest(context: &LogContext) -> io::Result<()> {
     entries.retain(|entry| !entry.is_dir && !entry.name.ends_with(UNEXPLAINED_SUFFIX));
     entries.sort_unstable_by(|one, other| other.name.cmp(&one.name));
     if let Some((_, older)) = entries.split_first_mut() {
-        older.sort_by_key(|entry| entry.name.ends_with(TORN_SUFFIX));
+        older
+            .sort_by_key(|it| [TORN_SUFFIX, UNREPLICATED_SUFFIX].map(|end| it.name.ends_with(end)));
     }
     let mut bytes = 0;
     for (rank, entry) in entries.iter().enumerate() {

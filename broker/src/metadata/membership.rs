@@ -100,6 +100,18 @@ pub struct RaftStatus {
 }
 
 impl RaftStatus {
+    /// The time since the leader last heard from a majority of the voters. Only the leader's view has an end.
+    pub fn quorum_silence(&self, image: &Image) -> Duration {
+        let peers = self.peers.iter();
+        let voters = peers.filter(|it| image.voting_role(it.node) == Some(VotingRole::Voter));
+        let mut silences: Vec<_> = voters
+            .map(|it| it.since_contact.unwrap_or(Duration::MAX))
+            .collect();
+        silences.sort_unstable();
+        let median = silences.get(silences.len() / 2);
+        median.copied().unwrap_or(Duration::MAX)
+    }
+
     /// The best next leader: of the other voters that are alive, the one with the longest log. A degraded node
     /// is the last choice. Only the leader's view has one.
     pub fn successor(&self, image: &Image) -> Option<NodeId> {

@@ -158,6 +158,11 @@ pub trait MetadataPlane: Send + Sync {
     fn propose_in(&self, term: u64, command: Command) -> Proposal<'_>;
     /// The node that leads the metadata plane, as far as this node knows.
     fn leader(&self) -> Option<NodeId>;
+    /// If this node leads the metadata plane, the time since it last heard from a majority of the voters.
+    fn quorum_silence(&self) -> std::time::Duration {
+        std::time::Duration::ZERO
+    }
+
     /// The nodes whose disks are full, as of this node's last heartbeat.
     fn full_disks(&self) -> Arc<FullDisks> {
         Arc::default()

@@ -19,6 +19,7 @@ mod isr;
 mod isr_changes;
 mod isr_maintenance;
 mod isr_planner;
+mod lease;
 mod link_faults;
 pub mod links;
 mod load_meter;

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use super::IsrCounters;
+use super::lease::LeaderLease;
 use crate::metadata::{Capability, ClusterVersion};
 
 /// The cluster version of the image that this node applies, for code that has no image.
@@ -38,8 +39,9 @@ pub(super) struct ReplicaSignals {
     isr_check_requested: Notify,
     failed_links: Mutex<BTreeSet<NodeId>>,
     pub(super) isr_counters: IsrCounters,
-    /// This and the next two go in the other direction: from the node to all partitions.
+    /// This and the next three go in the other direction: from the node to all partitions.
     pub(super) version: AppliedVersion,
+    pub(super) lease: LeaderLease,
     has_repairs: AtomicBool,
     pub(super) timeout_scale: TimeoutScale,
 }
@@ -53,6 +55,7 @@ impl ReplicaSignals {
             failed_links: Mutex::default(),
             isr_counters: IsrCounters::default(),
             version: AppliedVersion::default(),
+            lease: LeaderLease::new(),
             has_repairs: AtomicBool::default(),
             timeout_scale,
         }

@@ -16,7 +16,7 @@ use super::reserve_file::ReserveFile;
 use super::scheduler::IoScheduler;
 use super::shared_sync::SharedSync;
 use super::stats::WalCounters;
-use super::{IoContext, WalError, WalOptions};
+use super::{DiscardedRounds, IoContext, WalError, WalOptions};
 
 /// The free space is checked after each `reserve_bytes / CHECKS_PER_RESERVE` written bytes.
 const CHECKS_PER_RESERVE: u64 = 8;
@@ -35,6 +35,8 @@ pub(super) struct WalContext {
     pub(super) cache: Arc<HandleCache>,
     pub(super) reserve_file: Arc<ReserveFile>,
     pub(super) progress: ProgressFile,
+    /// Until the caller takes it.
+    pub(super) discarded: Mutex<DiscardedRounds>,
     /// Only one journal file is written at a time, so all share this.
     pub(super) journal_sync: SharedSync,
     pub(super) counters: WalCounters,
@@ -71,6 +73,7 @@ impl WalContext {
             journal_dir,
             syncfs_handle,
             progress,
+            discarded: Mutex::default(),
             options,
         };
         context.check_free_space()?;

@@ -66,6 +66,7 @@ pub(super) fn open(
         recovered.progress,
         options,
     )?);
+    *context.discarded.lock() = recovered.discarded;
     let mut committer = Committer::new(context.clone(), ring, recovered.last_id);
     if recovered.had_rounds {
         committer.write_empty_round()?;

@@ -77,7 +77,7 @@ pub(crate) use self::file::MAX_FILES_SYNCED_SINGLY;
 pub use self::file::WalFile;
 use self::messages::{Completion, Operation};
 pub use self::pinned_file::PinnedFile;
-pub use self::recovery::{JournalFinding, check_journal};
+pub use self::recovery::{DiscardedAppend, DiscardedRounds, JournalFinding, check_journal};
 pub(crate) use self::scheduler::{IoClass, IoScheduler, Step, Waiter};
 pub use self::stats::{FSYNC_BUCKETS_US, WalStats};
 use self::threads::WalThreads;
@@ -341,6 +341,11 @@ impl GroupCommitWal {
     /// four rounds, or an older copy of the newest journal file.
     pub fn may_lack_end(&self) -> bool {
         self.context.progress.may_lack_end()
+    }
+
+    /// Takes what this start has found in the last rounds that it could not replay.
+    pub fn take_discarded_rounds(&self) -> DiscardedRounds {
+        std::mem::take(&mut self.context.discarded.lock())
     }
 
     /// Resets [`Self::may_lack_end`], once the caller has made the loss durable in its own

@@ -99,6 +99,48 @@ fn a_segment_that_was_truncated_keeps_its_offsets() {
 }
 
 #[test]
+fn a_damaged_last_round_of_the_journal_is_reported_and_keeps_its_offsets() {
+    const LAST: &str = "the last record";
+    let mut node = stopped_node_with_two_batches();
+    node.start();
+    let segment = partition_dir(&node).join(FIRST_SEGMENT);
+    let checkpoint = node.data_dir().join("log-checkpoint");
+    let before = [&segment, &checkpoint].map(|path| fs::read(path).unwrap());
+    node.produce("t", LAST);
+    node.kill();
+    // As after a power failure.
+    fs::write(&segment, &before[0]).unwrap();
+    // Then the missing batch is a hole instead.
+    let is_in_checkpoint = fs::read(&checkpoint).unwrap() != before[1];
+    for file in fs::read_dir(node.data_dir().join("wal/__commit")).unwrap() {
+        let path = file.unwrap().path();
+        if path.extension() != Some("journal".as_ref()) {
+            continue;
+        }
+        let bytes = fs::read(&path).unwrap();
+        if let Some(at) = (bytes.windows(LAST.len())).position(|it| it == LAST.as_bytes()) {
+            let file = OpenOptions::new().write(true).open(path).unwrap();
+            file.write_all_at(&[bytes[at] ^ 1], at as u64).unwrap();
+        }
+    }
+    node.start();
+    node.produce("t", "c\n");
+    let consume = [
+        "consume",
+        "t",
+        "--exit-at-end",
+        "--partition=0",
+        "--offset=3",
+    ];
+    assert_eq!(node.run(&consume).expect_success(), "c\n");
+    if !is_in_checkpoint {
+        let reports = node.log_lines_containing("its offsets are skipped");
+        assert_eq!(reports.len(), 1);
+        assert_eq!(node.consume_all("t"), "a\nb\nc\n");
+    }
+}
+
+#[test]
 fn a_consumer_gets_an_error_if_a_segment_is_truncated_while_the_node_runs() {
     let mut node = stopped_node_with_two_batches();
     node.start();

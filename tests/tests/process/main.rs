@@ -3,6 +3,7 @@
 //!
 //! `cargo test --test process NAME` runs some of them, after `make test-binary`.
 
+mod acks_1;
 mod admin_port;
 mod administration;
 mod authorization;
@@ -46,6 +47,7 @@ mod offsets_topic;
 mod partial_outages;
 mod partitions;
 mod portable_io;
+mod producer_order;
 mod racks;
 mod rebalance;
 mod rebuild;

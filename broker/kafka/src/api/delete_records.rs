@@ -1,6 +1,6 @@
-//! DeleteRecords (KIP-107): advances the log start offset of partitions. Responds once all alive
-//! replicas have deleted the records. For a tiered topic the new log start is committed to the metadata
-//! first, because the records also live on in the object store, where the next leader would find them.
+//! DeleteRecords (KIP-107): advances the log start offset of partitions. Responds once Raft has committed
+//! the new log start, and all alive replicas have deleted the records. So no crash brings them back, and no
+//! replica that was away.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,9 @@ use std::time::Duration;
 use chronik_base::ids::{LeaderEpoch, Offset};
 use chronik_base::security::acl::AclOperation;
 use chronik_core::metadata::propose::{CommandError, propose_each};
-use chronik_core::metadata::{Command, MAX_REMOTE_COMMITS, Refused, RemoteChange, RemoteCommit};
+use chronik_core::metadata::{
+    Capability, Command, MAX_REMOTE_COMMITS, Refused, RemoteChange, RemoteCommit,
+};
 use chronik_core::stream::Partition;
 use chronik_protocol::message;
 use chronik_protocol::{ErrorCode, StrBytes};
@@ -27,6 +29,8 @@ use crate::common::topics::is_internal;
 const HIGH_WATERMARK: i64 = -1;
 /// Stands for no low watermark in a response.
 const NO_LOW_WATERMARK: i64 = -1;
+/// How long a request waits at least for its commit. In Kafka its timeout applies only to the followers.
+const MIN_COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub async fn handle(
     context: &RequestContext,
@@ -48,8 +52,9 @@ pub async fn handle(
     let mut uncommitted: Vec<_> = uncommitted
         .filter(|it| it.as_ref().is_ok_and(|it| it.needs_commit))
         .collect();
+    let commit_deadline = deadline.max(Instant::now() + MIN_COMMIT_TIMEOUT);
     for some in uncommitted.chunks_mut(MAX_REMOTE_COMMITS) {
-        commit_and_delete(context, some, deadline).await;
+        commit_and_delete(context, some, commit_deadline).await;
     }
     let topics = request.topics.iter().zip(&deletions);
     let topics = topics.map(async |(topic, deletions)| {
@@ -75,7 +80,8 @@ pub async fn handle(
     })
 }
 
-/// Checks a deletion, and unless it needs a commit, makes it on this node. Followers make it later.
+/// Checks a deletion, and makes it on this node unless that has to wait for the commit. Followers make it
+/// later.
 fn begin(
     context: &RequestContext,
     topic: &str,
@@ -107,19 +113,24 @@ fn begin(
     if end_offset > offsets.high_watermark {
         return Err(ErrorCode::OffsetOutOfRange);
     }
+    let image = context.broker.metadata.image();
+    let committed = image.remote_log(&partition.id());
     let deletion = Deletion {
-        needs_commit: config.tiering.is_tiered && end_offset > offsets.log_start,
+        needs_commit: image.supports(Capability::ObjectStorage)
+            && end_offset > committed.map_or(Offset::FIRST, |it| it.log_start),
         partition,
         leader_epoch,
         end_offset,
     };
-    if !deletion.needs_commit {
+    // This frees a full disk even without a controller. But the records of a tiered topic live on in the
+    // object store, where the next leader would find them.
+    if !(deletion.needs_commit && config.tiering.is_tiered) {
         deletion.delete_locally()?;
     }
     Ok(deletion)
 }
 
-/// Commits the log starts of tiered partitions with one command, and then deletes on this node.
+/// Commits the log starts with one command, and then deletes on this node what is not deleted yet.
 /// Replaces the deletions that fail by their errors.
 async fn commit_and_delete(
     context: &RequestContext,
@@ -166,7 +177,7 @@ struct Deletion {
     partition: Arc<Partition>,
     leader_epoch: LeaderEpoch,
     end_offset: Offset,
-    /// Whether the metadata must have the new log start before the replicas.
+    /// Whether the metadata lacks the new log start.
     needs_commit: bool,
 }
 
@@ -245,7 +256,7 @@ mod tests {
     use chronik_core::metadata::testing::node;
     use chronik_core::stream::Acks;
     use chronik_core::stream::replication::{FollowerOffsets, LeaderReplicas, LedPartition};
-    use chronik_core::stream::testing::{batch, follow, lead, registration};
+    use chronik_core::stream::testing::{batch, changed, follow, lead, registration};
     use kafka_wire::delete_records_request::DeleteRecordsTopic;
 
     use super::*;
@@ -304,6 +315,20 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn the_metadata_has_the_log_start_before_the_response() {
+        let broker = with_data(LogConfig::default());
+        let partition = broker.node.partitions.by_name("t", 0).expect("it exists");
+        // As after a request whose commit has timed out.
+        partition.delete_records(Offset::new(3)).expect("deleted");
+        for offset in [3, 4] {
+            assert_eq!(deleted(&broker, "t", 0, offset).await, (0, offset));
+            let image = broker.node.plane.image();
+            let committed = image.remote_log(&partition.id()).map(|it| it.log_start);
+            assert_eq!(committed, Some(Offset::new(offset)));
+        }
+    }
+
+    #[tokio::test]
     async fn unknown_compacted_and_internal_topics_are_refused() {
         let cleanup_policy = CleanupPolicy {
             delete: false,
@@ -345,11 +370,12 @@ mod tests {
             .partitions
             .by_name("t", 0)
             .expect("it was created");
-        lead(&partition, &registration(1, &[0, 1], &[0, 1]));
+        // In the epoch that the metadata has, because it commits the log start.
+        lead(&partition, &changed(registration(0, &[0, 1], &[0, 1])));
         broker.node.flush();
         let led = LedPartition {
             partition: partition.id(),
-            epoch: LeaderEpoch::new(1),
+            epoch: LeaderEpoch::FIRST,
         };
         acked(&broker, led, 0);
         (broker, led)

@@ -90,7 +90,8 @@ mod tests {
     async fn each_partition_is_described_once_or_has_an_error() {
         let broker = TestBroker::start();
         let batch = BatchBuilder::new(Compression::None)
-            .idempotent(ProducerId::new(7), ProducerEpoch::new(2), 5)
+            .idempotent(ProducerId::new(7), ProducerEpoch::new(2), 0)
+            .record(1000, None, None)
             .record(1000, None, None);
         testing::append(&broker.node.partition("t"), batch.build(), Acks::Leader)
             .expect("appended");
@@ -121,7 +122,7 @@ mod tests {
         let expected = message!(ProducerState {
             producer_id: 7,
             producer_epoch: 2,
-            last_sequence: 5,
+            last_sequence: 1,
             last_timestamp: 1000,
             coordinator_epoch: -1,
             current_txn_start_offset: -1,

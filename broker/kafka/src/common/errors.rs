@@ -198,7 +198,9 @@ impl ToErrorCode for AppendError {
             Self::InvalidTransactionState(_) | Self::NotInTransaction(_) => {
                 ErrorCode::InvalidTxnState
             }
-            Self::VerificationExpired => ErrorCode::NotEnoughReplicas,
+            Self::VerificationExpired | Self::UnconfirmedSequence(_) => {
+                ErrorCode::NotEnoughReplicas
+            }
             Self::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
             Self::DiskFull => ErrorCode::KafkaStorageError,
             Self::Closed => ErrorCode::NotLeaderOrFollower,

@@ -1,5 +1,5 @@
 //! Refuses the batches that follow a refused one on its connection. `api::produce::batch_order`
-//! says for which batches, and why.
+//! says why.
 
 use std::collections::BTreeMap;
 
@@ -23,34 +23,9 @@ struct NextBatch {
 #[derive(Debug, Default)]
 pub(crate) struct RefusedBatches {
     next: Mutex<BTreeMap<(TopicPartition, i64), NextBatch>>,
-    /// The epoch and the sequence of each first batch that the limit for producers has refused.
-    first: Mutex<BTreeMap<(TopicPartition, i64), (i16, i32)>>,
 }
 
 impl RefusedBatches {
-    /// Notes that a batch was refused whose producer the partition does not know.
-    pub(crate) fn insert_first(&self, partition: TopicPartition, batch: &BatchHeader) {
-        let mut entries = self.first.lock();
-        if entries.len() == MAX_ENTRIES {
-            entries.pop_first();
-        }
-        let first = (batch.producer_epoch, batch.base_sequence);
-        entries.insert((partition, batch.producer_id), first);
-    }
-
-    /// Whether a batch is later than its producer's first one, which was refused. If not, that one
-    /// is forgotten.
-    pub(crate) fn follows_first(&self, partition: TopicPartition, batch: &BatchHeader) -> bool {
-        let (mut entries, key) = (self.first.lock(), (partition, batch.producer_id));
-        let follows = entries.get(&key).is_some_and(|&(epoch, sequence)| {
-            epoch == batch.producer_epoch && sequence < batch.base_sequence
-        });
-        if !follows {
-            entries.remove(&key);
-        }
-        follows
-    }
-
     /// Notes that nothing of a batch was appended.
     pub(crate) fn insert(&self, partition: TopicPartition, batch: &BatchHeader, error: ErrorCode) {
         // After the other errors the application is told, or the producer begins a new epoch.

@@ -121,7 +121,11 @@ impl Queue {
         };
         let follows_failure = self.pause.is_some_and(|(first, _)| first < number);
         let why = match failure {
-            Failure::NotAppended(why) => why,
+            // Only the producer's own retry can tell. An earlier batch may not have got this far.
+            Failure::MayBeUnconfirmed(why) if entry.batch.header.base_sequence > 0 => {
+                return entry.give_up(rules::not_sent(&why));
+            }
+            Failure::NotAppended(why) | Failure::MayBeUnconfirmed(why) => why,
             // Only the source's state of a producer makes a second attempt safe.
             Failure::Unknown(why) if entry.batch.header.producer().is_none() => {
                 entry.answer(Err(rules::maybe_appended(&why)));
@@ -292,6 +296,16 @@ mod tests {
         case.fail(2, ErrorCode::OutOfOrderSequenceNumber);
         let out_of_order = Some(ErrorCode::OutOfOrderSequenceNumber);
         assert_eq!(case.answers(), [Some(ErrorCode::None), out_of_order, None]);
+    }
+
+    #[test]
+    fn mirror_rule_23_only_its_producer_confirms_a_first_sequence_other_than_0() {
+        let mut case = Case::new(true);
+        assert_eq!([case.take(1), case.take(1)], [Some(1), Some(2)]);
+        case.fail(1, ErrorCode::NotEnoughReplicas);
+        case.fail(2, ErrorCode::NotEnoughReplicas);
+        let refused = Some(ErrorCode::NotEnoughReplicas);
+        assert_eq!(case.answers(), [None, refused, None]);
     }
 
     #[test]

@@ -126,6 +126,8 @@ pub(super) fn check_repeated(
 pub(super) enum Failure {
     /// It was not appended, and may be later.
     NotAppended(String),
+    /// Likewise, but the source may want to know whether its producer has an earlier batch (rule first-batch).
+    MayBeUnconfirmed(String),
     /// It may have been appended.
     Unknown(String),
     /// It does not follow its producer's last batch, which may have failed just before.
@@ -161,9 +163,9 @@ impl Failure {
                 | Code::ReplicaNotAvailable
                 | Code::FencedLeaderEpoch
                 | Code::UnknownLeaderEpoch
-                | Code::NotEnoughReplicas
                 | Code::ThrottlingQuotaExceeded,
             ) => Self::NotAppended(why),
+            Some(Code::NotEnoughReplicas) => Self::MayBeUnconfirmed(why),
             Some(code @ (Code::OutOfOrderSequenceNumber | Code::UnknownProducerId)) => {
                 Self::OutOfOrder(error(code, &why))
             }
@@ -242,6 +244,10 @@ mod tests {
         let of = |code: ErrorCode| Failure::of(code.code(), Some("a\nb"));
         assert!(matches!(
             of(ErrorCode::NotEnoughReplicas),
+            Failure::MayBeUnconfirmed(_)
+        ));
+        assert!(matches!(
+            of(ErrorCode::LeaderNotAvailable),
             Failure::NotAppended(_)
         ));
         // A deposed leader gives it also to a batch that it has appended.

@@ -1,6 +1,6 @@
 //! What a node reports about its disks and links, and what it does when the cluster finds it unwell.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chronik_base::io::backoff::Backoff;
@@ -12,6 +12,7 @@ use chronik_core::raft::RaftNode;
 use chronik_core::stream::links::LinkMetrics;
 use chronik_core::stream::{ReplicaManager, watch_links};
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::tasks::TaskGroup;
 use super::{DiskWatchdog, Withdrawal, lifecycle};
@@ -32,6 +33,8 @@ pub(super) struct NodeHealth {
     pub(super) link_metrics: LinkMetrics,
     /// `None` until the node replicates.
     pub(super) links: Mutex<Option<LinkReport>>,
+    /// Empty until then.
+    pub(super) partitions: Mutex<Weak<ReplicaManager>>,
     pub(super) withdrawal: Arc<Withdrawal>,
 }
 
@@ -69,6 +72,13 @@ impl LocalHealth for NodeHealth {
         self.withdrawal
             .update(self.disk.state(), is_fenced, isolation);
     }
+
+    fn set_lease(&self, end: Option<Instant>) {
+        let partitions = self.partitions.lock().upgrade();
+        if let Some(partitions) = partitions {
+            partitions.set_lease(end);
+        }
+    }
 }
 
 impl NodeHealth {
@@ -79,6 +89,7 @@ impl NodeHealth {
         partitions: Arc<ReplicaManager>,
         tasks: &mut TaskGroup,
     ) {
+        *self.partitions.lock() = Arc::downgrade(&partitions);
         tasks.spawn("watch the links to followers", |stop| async move {
             let report = |links| *self.links.lock() = Some(links);
             stop.run_until_cancelled(watch_links(&partitions, &self.link_metrics, report))

@@ -307,6 +307,7 @@ impl Planes {
             further_disks: storage.watchdogs.clone(),
             link_metrics: link_metrics.clone(),
             links: parking_lot::Mutex::default(),
+            partitions: parking_lot::Mutex::default(),
             withdrawal: withdrawal.clone(),
         });
         let mut registration_tasks = TaskGroup::new();

@@ -6,16 +6,14 @@ use std::time::Duration;
 
 use chronik_base::ids::TopicPartition;
 use chronik_core::metadata::{Command, ConfigResource, MetadataPlane as _};
-use chronik_protocol::message;
 use chronik_remote::store::sim::Faults;
-use kafka_wire::DeleteRecordsRequest;
-use kafka_wire::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::Workload;
 use super::plan::TIERED_TOPIC;
 use crate::fault_sequences::{REACTION_TIMEOUT, other_replicas};
+use crate::requests::delete_records_request;
 use crate::scenario::CleanupPolicy;
 use crate::trace::note;
 
@@ -199,16 +197,7 @@ impl Workload {
             let deleted_end = history.deleted_ends.entry(name).or_insert(0);
             *deleted_end = offset.max(*deleted_end);
         }
-        let request = message!(DeleteRecordsRequest {
-            timeout_ms: 1_000,
-            topics: vec![message!(DeleteRecordsTopic {
-                name: topic.name.as_str().into(),
-                partitions: vec![message!(DeleteRecordsPartition {
-                    partition_index: id.partition.get(),
-                    offset,
-                })],
-            })],
-        });
+        let request = delete_records_request(&topic.name, id, offset);
         let response = self.cluster.send(&node, 2, &request).await?;
         if response.topics[0].partitions[0].error_code == 0 {
             self.count("deletions of records");

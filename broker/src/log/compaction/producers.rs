@@ -41,7 +41,7 @@ impl<'a> ProducerHistory<'a> {
 
     /// Notes the next batch of the dirty part.
     pub(super) fn add(&mut self, header: &BatchHeader) {
-        if !self.state.contains(header.producer_id) {
+        if !self.state.knows(header.producer_id) {
             return;
         }
         if header.is_control() {
@@ -71,7 +71,7 @@ impl<'a> ProducerHistory<'a> {
     /// Whether a marker may be the last one of a producer that has not expired
     /// (rule marker-retention). It has the epochs that fence earlier producers and coordinators.
     pub(super) fn may_be_last_marker(&self, header: &BatchHeader) -> bool {
-        !has_later(&self.last_markers, header) && self.state.contains(header.producer_id)
+        !has_later(&self.last_markers, header) && self.state.knows(header.producer_id)
     }
 }
 

@@ -153,7 +153,7 @@ impl LogManager {
             log.resume_after_full_disk();
             log.forget_idle_readers(monotonic_ms);
         }
-        self.evict_producers(&logs, &options);
+        self.limit_producers(&logs, &options);
         let mut logs_with_old_segments = Vec::new();
         if retention_is_due {
             let expiration_ms = self.producer_expiration_ms(&options);

@@ -29,7 +29,7 @@ impl LogManager {
             appended_bytes: 0,
         };
         for log in self.logs() {
-            // A crash would bring back the records that `DeleteRecords` has deleted.
+            // A crash would take the log start back, unless the metadata has it.
             if log.has_start_moved_since_checkpoint() {
                 return true;
             }

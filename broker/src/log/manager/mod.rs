@@ -142,6 +142,7 @@ impl LogManager {
         let folders = find_partition_folders(&*disk, &root)?;
         let context = Arc::new(LogContext {
             disk,
+            discarded_rounds: Mutex::new(wal.take_discarded_rounds()),
             wal,
             clock,
             counters: Arc::clone(&status.node.counters),
@@ -193,6 +194,8 @@ impl LogManager {
         for log in open_logs(&context, &folders, &loaded, mode, &options)? {
             logs.insert(log);
         }
+        // Logs that are created later had no part in it.
+        context.discarded_rounds.lock().unexplained_bytes = 0;
         // Recovery may have written the file.
         let stored_end_state = lost_logs::stored_end_state(&context, &root)?;
         set_aside::enforce_limits(&context);

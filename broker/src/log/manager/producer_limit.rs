@@ -10,12 +10,33 @@ use crate::log::config::LogManagerOptions;
 use crate::log::context::{LogContext, LogCounters};
 use crate::log::partition_log::Log;
 
-static RECENT_EVICTED: RateLimitedLog = RateLimitedLog::new("evictions of recent producers");
+static FORGOTTEN: RateLimitedLog = RateLimitedLog::new("evicted producers that are forgotten");
 
 impl LogManager {
-    /// While the limit is near, removes the producers that have been idle the longest. Each call halves
+    pub(super) fn limit_producers(&self, logs: &[Arc<Log>], options: &LogManagerOptions) {
+        self.evict_producers(logs, options);
+        // The logs with the most give way, so that a careless application costs only its own topics.
+        let (used, max) = (
+            self.context.evicted_batches().used(),
+            self.context.max_evicted_batches(),
+        );
+        if used == 0 {
+            return;
+        }
+        let count = |log: &Arc<Log>| log.state().producers().evicted_batches() as u64;
+        let counts: Vec<u64> = logs.iter().map(count).collect();
+        // Another data directory may have the excess.
+        let own: u64 = counts.iter().sum();
+        let kept = u128::from(own) * u128::from(max.min(used)) / u128::from(used);
+        let cap = cap_for_total(counts, kept as u64);
+        for log in logs {
+            forget_evicted(log, cap);
+        }
+    }
+
+    /// While the limit is near, evicts the producers that have been idle the longest. Each call halves
     /// the idle time from which they go, so that it needs one pass, and no memory.
-    pub(super) fn evict_producers(&self, logs: &[Arc<Log>], options: &LogManagerOptions) {
+    fn evict_producers(&self, logs: &[Arc<Log>], options: &LogManagerOptions) {
         let limit = self.context.producer_limit();
         let idle_ms = {
             let idle_ms = &mut self.schedule.lock().eviction_idle_ms;
@@ -84,10 +105,14 @@ pub(super) fn evict_after_recovery(
     if limit.used() / 3 >= limit.max() {
         evict_recent(context, log, (limit.max() / 2) as usize / log_count);
     }
+    let max = context.max_evicted_batches();
+    if context.evicted_batches().used() / 2 >= max {
+        forget_evicted(log, max / log_count as u64);
+    }
 }
 
 fn evict_idle(context: &LogContext, log: &Log, idle_ms: u64) {
-    let evicted = log.expire_producers(context.monotonic_ms() as u64, idle_ms);
+    let evicted = (log.state()).evict_idle_producers(context.monotonic_ms(), idle_ms);
     LogCounters::add(&context.counters.producers_evicted, evicted);
 }
 
@@ -95,15 +120,20 @@ fn evict_idle(context: &LogContext, log: &Log, idle_ms: u64) {
 fn evict_recent(context: &LogContext, log: &Log, count: usize) {
     let evicted = log.evict_followed_producers(count.max(1));
     LogCounters::add(&context.counters.producers_evicted, evicted);
-    if evicted > 0
-        && let Some(line) = RECENT_EVICTED.line()
+}
+
+/// Leaves a log with the `count` newest batches of its evicted producers.
+fn forget_evicted(log: &Log, count: u64) {
+    let batches = (log.state()).forget_evicted_beyond(usize::try_from(count).unwrap_or(usize::MAX));
+    if batches > 0
+        && let Some(line) = FORGOTTEN.line()
     {
         tracing::warn!(
             log = log.name(),
-            evicted,
+            batches,
             left_out = line.left_out(),
-            "the node holds twice chronik.max.producer.states, and has removed the oldest \
-             producers of a replica: if they write to it next, it will not recognize their retries"
+            "the replica has forgotten its oldest evicted producers, because it has too many, and will not \
+             recognize their retries: reuse producers, or raise chronik.max.producer.states"
         );
     }
 }

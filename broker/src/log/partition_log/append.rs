@@ -98,8 +98,9 @@ impl Log {
             log_append_time_ms,
         } = valid;
         let mut state = self.lock_as_leader(epoch)?;
+        self.skip_discarded(&mut state, epoch);
         self.write_takeover(&mut state, epoch);
-        if let Some(duplicate) = find_duplicate(&state, &batches, rules.origin)? {
+        if let Some(duplicate) = self.check_producers(&mut state, &batches, rules.origin)? {
             return Ok(duplicate);
         }
         for valid in batches.iter().filter(|valid| valid.marker.is_some()) {
@@ -240,36 +241,45 @@ impl Log {
             self.context.wal.resume(&file);
         }
     }
-}
 
-/// If a batch is a retry, returns what the original append returned. Only a single batch can be
-/// one.
-fn find_duplicate(
-    state: &LogState,
-    batches: &[ValidBatch],
-    origin: AppendOrigin,
-) -> Result<Option<LogAppendInfo>, AppendError> {
-    for valid in batches {
-        match state
-            .producers()
-            .check(&valid.header, valid.marker, origin, state.guards())?
-        {
-            BatchCheck::New => {}
-            BatchCheck::Duplicate {
-                base,
-                end,
-                timestamp_ms,
-            } => {
-                return Ok(Some(LogAppendInfo {
-                    base_offset: base,
-                    end_offset: end,
-                    log_append_time_ms: Some(timestamp_ms),
-                    duplicate: true,
-                }));
+    /// Checks the batches against the state of their producers. If one is a retry, returns what the original
+    /// append returned. Only a single batch can be one.
+    fn check_producers(
+        &self,
+        state: &mut LogState,
+        batches: &[ValidBatch],
+        origin: AppendOrigin,
+    ) -> Result<Option<LogAppendInfo>, AppendError> {
+        for valid in batches {
+            match state
+                .producers()
+                .check(&valid.header, valid.marker, origin, state.guards())?
+            {
+                BatchCheck::New => {}
+                BatchCheck::PossibleGap => {
+                    let now_ms = self.context.monotonic_ms() as u64;
+                    if !state.first_batches_mut().confirm(&valid.header, now_ms) {
+                        state.count_producers();
+                        return Err(AppendError::UnconfirmedSequence(valid.header.base_sequence));
+                    }
+                }
+                BatchCheck::Duplicate {
+                    base,
+                    end,
+                    timestamp_ms,
+                } => {
+                    return Ok(Some(LogAppendInfo {
+                        base_offset: base,
+                        end_offset: end,
+                        log_append_time_ms: Some(timestamp_ms),
+                        duplicate: true,
+                    }));
+                }
             }
+            state.first_batches_mut().forget(&valid.header);
         }
+        Ok(None)
     }
-    Ok(None)
 }
 
 fn append_size(batches: &[ValidBatch], log_end: Offset) -> AppendSize {

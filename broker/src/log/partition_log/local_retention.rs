@@ -181,7 +181,8 @@ impl Log {
             tracing::error!(log = %self.name, %offset, "the state of the producers at an offset is lost, so a replica that begins there may not recognize their retries");
             producers = ProducerStateManager::default();
         }
-        producers.remove_expired(self.state.lock().producers());
+        let now_ms = self.context.monotonic_ms();
+        producers.remove_expired(self.state.lock().producers(), now_ms);
         Ok(producers)
     }
 }

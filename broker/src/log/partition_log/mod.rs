@@ -7,6 +7,7 @@
 mod append;
 mod capture;
 mod damage;
+mod discarded;
 mod flush;
 mod follow;
 mod local_retention;
@@ -108,7 +109,8 @@ impl Log {
         let holes = parts.state.segments().iter().flat_map(Segment::holes);
         LogCounters::add(&context.counters.holes_found, holes.count() as u64);
         let name = format!("{topic}-{}", id.partition);
-        let state = (parts.state.named(&name)).limited_by(context.producer_limit());
+        let state = (parts.state.named(&name))
+            .limited_by(context.producer_limit(), context.evicted_batches());
         let log = Arc::new_cyclic(|weak_self| Self {
             id,
             topic: topic.into(),

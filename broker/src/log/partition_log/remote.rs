@@ -180,7 +180,8 @@ impl Log {
     /// may be open, and there must be no other appends. Returns the log's end.
     pub(crate) fn forget_producers(&self, epoch: LeaderEpoch) -> Result<Offset, AppendError> {
         let log_end = self.offsets().log_end;
-        if self.producers().is_empty() {
+        let has_evicted = self.state.lock().producers().evicted_batches() > 0;
+        if self.producers().is_empty() && !has_evicted {
             return Ok(log_end);
         }
         let below = ProducerId::new(i64::MAX);

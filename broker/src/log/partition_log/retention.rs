@@ -140,8 +140,8 @@ impl Log {
 
     /// Removes the state of producers that have been idle for long. `now_ms` is of the monotonic
     /// clock.
-    pub(crate) fn expire_producers(&self, now_ms: u64, expiration_ms: u64) -> u64 {
-        self.state.lock().expire_producers(now_ms, expiration_ms)
+    pub(crate) fn expire_producers(&self, now_ms: u64, expiration_ms: u64) {
+        self.state.lock().expire_producers(now_ms, expiration_ms);
     }
 
     /// The number of producers, or 0 if they write to this node.
@@ -153,13 +153,13 @@ impl Log {
         state.producers().len() as u64
     }
 
-    /// Removes the oldest producers beyond `count`, unless they write to this node. Returns their number.
+    /// Evicts the oldest producers beyond `count`, unless they write to this node. Returns their number.
     pub(crate) fn evict_followed_producers(&self, count: usize) -> u64 {
         let mut state = self.state.lock();
         if state.is_written_by_clients() {
             return 0;
         }
-        state.evict_producers_beyond(count)
+        state.evict_producers_beyond(count, self.context.monotonic_ms())
     }
 
     /// Removes the segments below the local start that is stored in the checkpoint file. If the node

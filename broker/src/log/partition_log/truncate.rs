@@ -135,8 +135,8 @@ impl Log {
         files::sync_folder_if_exists(disk, &self.folder)
     }
 
-    /// Sets aside what a truncation removes, if no other copy of its `committed` records may be left: the
-    /// `removed` segments, and the bytes after the end of the `shortened` one.
+    /// Sets aside what a truncation removes, if no other copy of its `committed` or acknowledged records may
+    /// be left: the `removed` segments, and the bytes after the end of the `shortened` one.
     pub(super) fn keep_last_copy(
         &self,
         removed: &[Segment],
@@ -144,7 +144,8 @@ impl Log {
         committed: Range<Offset>,
         reason: TruncationReason,
     ) -> Result<(), LogError> {
-        if committed.is_empty() || !reason.may_take_last_copy() {
+        let has_acknowledged = !committed.is_empty() || reason == TruncationReason::Unreplicated;
+        if !has_acknowledged || !reason.may_take_last_copy() {
             return Ok(());
         }
         let reason = SetAsideReason::Truncated(reason);

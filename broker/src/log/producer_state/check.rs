@@ -13,6 +13,8 @@ use crate::log::types::AppendOrigin;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum BatchCheck {
     New,
+    /// The batch is new, unless its producer has an earlier one that the log lacks (rule first-batch).
+    PossibleGap,
     /// The batch is a retry of one at these offsets.
     Duplicate {
         base: Offset,
@@ -36,7 +38,8 @@ impl ProducerStateManager {
         let Some(producer_id) = header.producer() else {
             return Ok(BatchCheck::New);
         };
-        let known = self.entries.get(&producer_id.get());
+        let known = self.get(producer_id.get());
+        let known = known.as_deref();
         if header.is_control() {
             if let (Some(known), Some(marker)) = (known, marker) {
                 check_marker(known, header.producer_epoch, marker, origin)?;
@@ -71,6 +74,9 @@ impl ProducerStateManager {
                 let got = header.base_sequence;
                 return Err(AppendError::OutOfOrderSequence { expected, got });
             }
+            if known.is_none() && expected > 0 {
+                return Ok(BatchCheck::PossibleGap);
+            }
         }
         if !header.is_transactional() && known.is_some_and(|it| it.transaction_start.is_some()) {
             return Err(AppendError::InvalidTransactionState(producer_id));
@@ -84,7 +90,7 @@ impl ProducerStateManager {
         producer_id: ProducerId,
         epoch: i16,
     ) -> Result<bool, AppendError> {
-        has_open_transaction(self.entries.get(&producer_id.get()), epoch)
+        has_open_transaction(self.get(producer_id.get()).as_deref(), epoch)
     }
 }
 

@@ -25,19 +25,33 @@ impl ProducerStateManager {
         state
     }
 
-    /// Turns the replayed state at a committed offset into the one to keep. Producers that have
-    /// expired in the `current` state go, or each local start would inherit all producers ever seen.
-    pub(crate) fn remove_expired(&mut self, current: &Self) {
+    /// Turns the replayed state at a committed offset into the one to keep. Producers that have expired
+    /// or are evicted in the `current` state are so here too, or each local start would inherit all
+    /// producers ever seen.
+    pub(crate) fn remove_expired(&mut self, current: &Self, now_ms: i64) {
         self.ended.clear();
-        self.entries
-            .retain(|id, producer| producer.transaction_start.is_some() || current.contains(*id));
+        self.evict_if(now_ms, |id, _| !current.contains(id));
+        self.evicted.retain(|it| current.knows(it.producer_id));
     }
 
     /// Encodes the state for a follower, in at most [`MAX_SENT_PRODUCER_BYTES`]. Returns also the
     /// number of producers that were left out.
     pub(crate) fn encode_for_follower(mut self, now_ms: i64) -> (Vec<u8>, usize) {
-        let left_out = self.keep_newest(MAX_SENT_PRODUCERS);
-        (self.encode(Some(now_ms)), left_out)
+        let mut left_out = self.remove_oldest(MAX_SENT_PRODUCERS).len();
+        // Evicted producers are sent like the others, which followers of all releases can read.
+        let evicted = std::mem::take(&mut self.evicted);
+        let by_producer = (evicted.batches()).chunk_by(|a, b| a.producer_id == b.producer_id);
+        for id in by_producer.rev().map(|batches| batches[0].producer_id) {
+            if self.contains(id) {
+                continue;
+            }
+            if self.len() < MAX_SENT_PRODUCERS {
+                self.entries.extend(evicted.get(id).map(|it| (id, it)));
+            } else {
+                left_out += 1;
+            }
+        }
+        (self.encode(Some(now_ms), false), left_out)
     }
 
     /// Decodes what a leader has sent as the state at `offset`. `None` if it is damaged, or cannot
@@ -56,6 +70,7 @@ impl ProducerStateManager {
             state.entries.get(id).and_then(|it| it.transaction_start) == Some(*first)
         };
         (state.ended.is_empty()
+            && state.evicted_batches() == 0
             && state.entries.iter().all(is_valid)
             && state.open.iter().all(is_indexed))
         .then_some(state)
@@ -104,7 +119,7 @@ mod tests {
     #[test]
     fn of_too_many_producers_open_transactions_and_the_newest_are_kept() {
         let mut state = state_of(6);
-        assert_eq!(state.keep_newest(3), 3);
+        assert_eq!(state.remove_oldest(3).len(), 3);
         assert_eq!(ids(&state), [0, 4, 5]);
         assert_eq!(state.first_unstable(Offset::new(6)), Some(Offset::FIRST));
     }
@@ -113,8 +128,22 @@ mod tests {
     fn expired_producers_are_not_inherited_unless_their_transaction_is_open() {
         let (mut state, mut current) = (state_of(3), state_of(3));
         current.entries.retain(|id, _| *id == 2);
-        state.remove_expired(&current);
-        assert_eq!(ids(&state), [0, 2]);
+        state.remove_expired(&current, 0);
+        assert_eq!((ids(&state), state.evicted_batches()), (vec![0, 2], 0));
+    }
+
+    #[test]
+    fn evicted_producers_are_inherited_as_such_and_are_sent_to_followers() {
+        let (mut state, mut current) = (state_of(4), state_of(4));
+        current.evict_beyond(2, 0);
+        state.remove_expired(&current, 0);
+        assert_eq!((ids(&state), state.evicted_batches()), (vec![0, 3], 2));
+        let (bytes, left_out) = state.encode_for_follower(0);
+        let sent = ProducerStateManager::decode_from_leader(&bytes, Offset::new(4), 0);
+        assert_eq!(
+            (sent.as_ref().map(ids), left_out),
+            (Some(vec![0, 1, 2, 3]), 0)
+        );
     }
 
     #[test]

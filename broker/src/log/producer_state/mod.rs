@@ -5,6 +5,7 @@
 mod check;
 mod eviction;
 mod failovers;
+mod first_batches;
 mod local_start;
 mod lost_batches;
 mod replay;
@@ -14,6 +15,7 @@ mod snapshots;
 mod takeover;
 mod verification;
 
+use std::borrow::Cow;
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 
@@ -21,7 +23,10 @@ pub(crate) use check::BatchCheck;
 use chronik_base::ids::{Offset, ProducerEpoch, ProducerId};
 use chronik_base::record::batch::{BatchHeader, sequence_after};
 use chronik_base::record::{EndTransactionMarker, TransactionResult};
+pub(crate) use eviction::EVICTED_BATCHES_PER_PRODUCER;
+use eviction::EvictedProducers;
 use failovers::FailoverBatches;
+pub(crate) use first_batches::FirstBatches;
 pub use local_start::MAX_SENT_PRODUCER_BYTES;
 pub(super) use replay::{replay_batches, replay_producer_state};
 pub(crate) use reset::ProducerReset;
@@ -113,6 +118,7 @@ pub(crate) struct ProducerUndo {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ProducerStateManager {
     entries: HashMap<i64, ProducerStateEntry>,
+    evicted: EvictedProducers,
     /// First offset and producer id of each open transaction.
     open: BTreeMap<i64, i64>,
     /// First offset and marker's offset of ended transactions whose marker is not committed yet.
@@ -121,7 +127,13 @@ pub struct ProducerStateManager {
 
 impl ProducerStateManager {
     pub(crate) fn is_empty(&self) -> bool {
-        self.entries.is_empty() && self.ended.is_empty()
+        self.entries.is_empty() && self.ended.is_empty() && self.evicted_batches() == 0
+    }
+
+    /// The state of a producer, also of an evicted one.
+    fn get(&self, producer_id: i64) -> Option<Cow<'_, ProducerStateEntry>> {
+        let known = self.entries.get(&producer_id).map(Cow::Borrowed);
+        known.or_else(|| self.evicted.get(producer_id).map(Cow::Owned))
     }
 
     /// Updates the state with a batch that was appended. Returns `None` if the batch has no
@@ -134,10 +146,11 @@ impl ProducerStateManager {
         let producer_id = header.producer()?;
         let (before, producer) = match self.entries.entry(producer_id.get()) {
             Entry::Occupied(known) => (Some(known.get().clone()), known.into_mut()),
-            Entry::Vacant(new) => (
-                None,
-                new.insert(ProducerStateEntry::new(header.producer_epoch)),
-            ),
+            Entry::Vacant(new) => {
+                let evicted = self.evicted.get(producer_id.get());
+                let first = || ProducerStateEntry::new(header.producer_epoch);
+                (None, new.insert(evicted.unwrap_or_else(first)))
+            }
         };
         let undo = ProducerUndo {
             producer_id: producer_id.get(),
@@ -257,9 +270,14 @@ impl ProducerStateManager {
         known.map_or(-1, |known| known.coordinator_epoch)
     }
 
-    /// Whether the producer has written to the partition, and has not expired.
+    /// Whether the producer has written to the partition, and is neither expired nor evicted.
     pub(crate) fn contains(&self, producer_id: i64) -> bool {
         self.entries.contains_key(&producer_id)
+    }
+
+    /// Like `contains`, but an evicted producer counts too.
+    pub(crate) fn knows(&self, producer_id: i64) -> bool {
+        self.get(producer_id).is_some()
     }
 
     /// The earliest time since which a producer with an open transaction is idle, as far as `expire`
@@ -281,6 +299,8 @@ impl ProducerStateManager {
             let since = *producer.idle_since.get_or_insert(now_ms);
             producer.transaction_start.is_some() || idle_ms(now_ms, since) < expiration_ms
         });
+        self.evicted
+            .retain(|it| idle_ms(now_ms, it.idle_since()) < expiration_ms);
         self.release_memory();
     }
 
@@ -293,17 +313,15 @@ impl ProducerStateManager {
         header: &BatchHeader,
         committed_end: Offset,
     ) -> bool {
-        self.entries
-            .get(&header.producer_id)
-            .is_some_and(|producer| {
-                let newest = producer
-                    .batches
-                    .iter()
-                    .rfind(|batch| batch.last_offset < committed_end.get());
-                newest.map_or(!producer.batches.is_empty(), |batch| {
-                    batch.last_offset == header.last_offset()
-                })
+        self.get(header.producer_id).is_some_and(|producer| {
+            let newest = producer
+                .batches
+                .iter()
+                .rfind(|batch| batch.last_offset < committed_end.get());
+            newest.map_or(!producer.batches.is_empty(), |batch| {
+                batch.last_offset == header.last_offset()
             })
+        })
     }
 
     /// The state as `DescribeProducers` reports it.

@@ -98,7 +98,8 @@ pub(in crate::log) fn replay_batches(
                 }
                 // A long log may have far more producers than the node ever held at once.
                 if producers.len() / 2 > max_producers {
-                    producers.evict_beyond(max_producers);
+                    producers.evict_beyond(max_producers, context.monotonic_ms());
+                    producers.forget_evicted_beyond(context.max_evicted_batches() as usize);
                     max_producers = max_producers.max(producers.len());
                 }
                 // The next batch may still be on its way to the file.

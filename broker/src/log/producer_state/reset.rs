@@ -59,6 +59,9 @@ impl ProducerStateManager {
         // Like an ended transaction, so that the state is not empty while the record may be
         // truncated. A truncation takes an empty state for one that was empty before.
         self.ended.push((at.get(), at.get()));
+        // There is no undo for these, because a reset that the disk refuses is written again.
+        self.evicted
+            .retain(|it| it.producer_id >= reset.below.get());
         self.entries
             .extract_if(|id, it| *id < reset.below.get() && it.transaction_start.is_none())
             .map(|(producer_id, before)| ProducerUndo {

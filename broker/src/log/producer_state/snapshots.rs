@@ -252,7 +252,10 @@ fn write_snapshot(
 ) -> Result<(), LogError> {
     let path = files::snapshot_path(folder, at);
     let has_idle_times = context.format.has(FormatFeature::PurgedEnds);
-    let bytes = producers.encode(has_idle_times.then(|| context.monotonic_ms()));
+    let bytes = producers.encode(
+        has_idle_times.then(|| context.monotonic_ms()),
+        context.format.has(FormatFeature::EvictedProducers),
+    );
     let file = context.disk.open(&path, OpenMode::Create);
     file.and_then(|file| {
         // The file is not emptied first. ext4 would write it to the disk when it is closed, which is

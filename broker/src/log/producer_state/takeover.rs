@@ -42,10 +42,12 @@ impl ProducerStateManager {
         let (ambiguous, others): (Vec<i64>, Vec<i64>) = open.partition(|id| is_ambiguous(*id));
         // Once this cluster's own producers may have written, such ids are theirs.
         let reset = reset.filter(|_| {
-            self.entries.iter().any(|(id, producer)| {
-                is_ambiguous(*id)
-                    && (copied_end == log_end || producer.coordinator_epoch == AWAITS_RESET)
-            })
+            let lowest_evicted = self.evicted.batches().first();
+            (copied_end == log_end && lowest_evicted.is_some_and(|it| is_ambiguous(it.producer_id)))
+                || self.entries.iter().any(|(id, producer)| {
+                    is_ambiguous(*id)
+                        && (copied_end == log_end || producer.coordinator_epoch == AWAITS_RESET)
+                })
         });
         let mut batches: Vec<_> = ambiguous.into_iter().filter_map(abort).collect();
         batches.extend(reset.map(|reset| reset.to_batch(now_ms)));

@@ -25,6 +25,8 @@ const SECTOR_BYTES: u64 = 512;
 /// What the attempts to recover a log have found so far.
 #[derive(Default)]
 pub(super) struct Findings {
+    /// The end of the batches that were cut off.
+    pub discarded_end: Option<Offset>,
     pub suspects: Suspects,
     /// The bases of the batches whose epochs are out of order.
     pub wrong_epochs: BTreeSet<Offset>,

@@ -8,6 +8,7 @@
 //! truncated: see `damage`. Files that are no part of the log never displace those that are: see `layout`.
 
 mod damage;
+mod discarded;
 mod epochs;
 mod folder;
 mod layout;
@@ -232,6 +233,7 @@ impl<'a> Recovery<'a> {
             local_start,
             log_end: end,
             high_watermark,
+            discarded_end: self.discarded_end(end),
             epochs: std::mem::take(&mut self.epochs),
             producers: std::mem::take(&mut self.producers),
             producers_version: u64::from(!is_saved),

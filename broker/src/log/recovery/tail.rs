@@ -74,6 +74,7 @@ impl Recovery<'_> {
                 self.reason_for_cut()
             };
             self.note_set_aside(path.to_owned(), size.into(), reason)?;
+            self.note_cut_batches(&*file, size.into(), length.into(), segment.end());
             keep_copy(self.context, path, size.into()..u64::MAX, reason);
             file.set_len(size.into())
                 .map_err(LogError::io("truncating", path))?;

@@ -16,6 +16,7 @@ mod start;
 mod takeover;
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 
 use appends::PendingAppend;
@@ -27,7 +28,7 @@ pub use purge::PurgeState;
 pub(crate) use takeover::LogTakeover;
 
 use super::leader_epochs::LeaderEpochCache;
-use super::producer_state::{ProducerStateManager, VerificationGuards};
+use super::producer_state::{FirstBatches, ProducerStateManager, VerificationGuards};
 use super::segment::{Segment, SegmentFile};
 use super::types::{AppendObserver, LogOffsets, RemoteBounds};
 
@@ -52,6 +53,10 @@ pub(crate) struct LogState {
     log_end: Offset,
     flushed_end: Offset,
     high_watermark: Offset,
+    /// The end of the batches that recovery has dropped, until this node leads.
+    discarded_end: Offset,
+    /// No record gets a lower offset.
+    skipped_end: Offset,
     /// `None` if the metadata has no record of uploads.
     remote: Option<RemoteBounds>,
     /// From the log start on.
@@ -61,8 +66,10 @@ pub(crate) struct LogState {
     takeover: Option<Box<LogTakeover>>,
     is_mirror: bool,
     producers: ProducerStateManager,
-    /// The share of `producers` and `guards` in the node's limit.
+    /// The share of `producers`, `guards` and `first_batches` in the node's limit.
     producer_charge: Charge,
+    /// The share of `producers` in the node's batches of evicted producers.
+    evicted_charge: Charge,
     /// Changes with `producers`, so that an unchanged state is not stored again.
     producers_version: u64,
     /// From this offset on, `producers` and the aborted transactions may lack batches of holes.
@@ -72,6 +79,7 @@ pub(crate) struct LogState {
     /// The bytes of all appends since the log was opened.
     appended_bytes: u64,
     guards: VerificationGuards,
+    first_batches: FirstBatches,
     purge: PurgeState,
     /// If not, reads need not search the segments for aborted transactions.
     may_have_aborted: bool,
@@ -97,6 +105,8 @@ pub(crate) struct RecoveredState {
     pub local_start: Offset,
     pub log_end: Offset,
     pub high_watermark: Offset,
+    /// The end of the batches that were dropped as interrupted writes.
+    pub discarded_end: Offset,
     pub epochs: LeaderEpochCache,
     pub producers: ProducerStateManager,
     /// Version 0 is the state that is stored in a snapshot.
@@ -121,17 +131,21 @@ impl LogState {
             log_end: recovered.log_end,
             flushed_end: recovered.log_end,
             high_watermark: recovered.high_watermark,
+            discarded_end: recovered.discarded_end,
+            skipped_end: Offset::FIRST,
             epochs: recovered.epochs,
             epoch_before_start: None,
             takeover: None,
             is_mirror: false,
             producers: recovered.producers,
             producer_charge: Charge::default(),
+            evicted_charge: Charge::default(),
             producers_version: recovered.producers_version,
             unreplayed_from: recovered.unreplayed_from,
             base_producers: Vec::new(),
             appended_bytes: 0,
             guards: VerificationGuards::default(),
+            first_batches: FirstBatches::default(),
             purge: recovered.purge,
             pending: VecDeque::new(),
             next_token: 1,
@@ -256,6 +270,10 @@ impl LogState {
         &mut self.guards
     }
 
+    pub(crate) fn first_batches_mut(&mut self) -> &mut FirstBatches {
+        &mut self.first_batches
+    }
+
     pub(crate) fn purge(&self) -> &PurgeState {
         &self.purge
     }
@@ -289,6 +307,22 @@ impl LogState {
     pub(crate) fn begin_epoch(&mut self, epoch: LeaderEpoch) {
         self.epochs.assign(epoch, self.log_end);
         self.guards.expire_all();
+        // Their producers may have sent earlier batches to another leader meanwhile.
+        self.first_batches = FirstBatches::default();
+    }
+
+    /// Decides about the offsets of the batches that recovery has dropped. Returns them if they are
+    /// skipped, which they are if this replica `is_alone`.
+    pub(crate) fn settle_discarded(&mut self, is_alone: bool) -> Option<Range<Offset>> {
+        let offsets = self.log_end..std::mem::replace(&mut self.discarded_end, Offset::FIRST);
+        (is_alone && !offsets.is_empty()).then(|| {
+            self.skipped_end = offsets.end;
+            offsets
+        })
+    }
+
+    pub(crate) fn skipped_end(&self) -> Offset {
+        self.skipped_end
     }
 
     /// The lowest epoch that the next batch may have: the newest one, also if its records are deleted.
@@ -320,22 +354,38 @@ impl LogState {
     }
 
     /// Removes the state of producers that have been idle for long. `now_ms` is of the monotonic
-    /// clock. Returns their number.
-    pub(crate) fn expire_producers(&mut self, now_ms: u64, expiration_ms: u64) -> u64 {
-        let before = self.producers.len();
+    /// clock.
+    pub(crate) fn expire_producers(&mut self, now_ms: u64, expiration_ms: u64) {
         self.producers.expire(now_ms, expiration_ms);
         self.guards.expire(now_ms);
+        self.first_batches.expire(now_ms);
+        self.count_producers();
+    }
+
+    /// Evicts the producers that have been idle for `idle_ms`. Returns their number.
+    pub(crate) fn evict_idle_producers(&mut self, now_ms: i64, idle_ms: u64) -> u64 {
+        let before = self.producers.len();
+        self.producers.evict_idle(now_ms, idle_ms);
+        self.guards.expire(now_ms as u64);
+        self.first_batches.expire(now_ms as u64);
         self.count_producers();
         (before - self.producers.len()) as u64
     }
 
-    /// Removes all but the `count` producers that wrote last, and those with an open transaction.
-    /// Returns the number of the removed ones.
-    pub(crate) fn evict_producers_beyond(&mut self, count: usize) -> u64 {
+    /// Evicts all but the `count` producers that wrote last, and those with an open transaction.
+    /// Returns the number of the evicted ones.
+    pub(crate) fn evict_producers_beyond(&mut self, count: usize, now_ms: i64) -> u64 {
         let before = self.producers.len();
-        self.producers.evict_beyond(count);
+        self.producers.evict_beyond(count, now_ms);
         self.count_producers();
         (before - self.producers.len()) as u64
+    }
+
+    /// Forgets all but the `count` newest batches of evicted producers. Returns the number of the others.
+    pub(crate) fn forget_evicted_beyond(&mut self, count: usize) -> usize {
+        let forgotten = self.producers.forget_evicted_beyond(count);
+        self.count_producers();
+        forgotten
     }
 
     /// Whether this node leads the log, and does not copy it from the source of a mirror.
@@ -343,18 +393,22 @@ impl LogState {
         self.observer.is_some() && !self.is_mirror
     }
 
-    /// Counts the producers towards this limit from now on.
-    pub(crate) fn limited_by(mut self, limit: &Arc<Limit>) -> Self {
-        self.producer_charge = Charge::new(limit);
+    /// Counts the producers, and the batches of evicted ones, towards these limits from now on.
+    pub(crate) fn limited_by(mut self, producers: &Arc<Limit>, evicted: &Arc<Limit>) -> Self {
+        self.producer_charge = Charge::new(producers);
+        self.evicted_charge = Charge::new(evicted);
         self.count_producers();
         self
     }
 
-    /// To be called when producers or guards were added or removed.
+    /// To be called when producers, guards or first batches were added or removed.
     pub(crate) fn count_producers(&mut self) {
-        /// So many guards take the memory of one producer.
+        /// So many guards or first batches take the memory of one producer.
         const GUARDS_PER_PRODUCER: usize = 4;
-        let count = self.producers.len() + self.guards.len() / GUARDS_PER_PRODUCER;
+        let guards = self.guards.len() + self.first_batches.len();
+        let count = self.producers.len() + guards / GUARDS_PER_PRODUCER;
         self.producer_charge.set(count as u64);
+        self.evicted_charge
+            .set(self.producers.evicted_batches() as u64);
     }
 }

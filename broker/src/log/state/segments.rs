@@ -139,6 +139,7 @@ impl LogState {
         self.count_producers();
         self.producers_version += 1;
         self.pending.clear();
+        self.skipped_end = Offset::FIRST;
         self.log_end = to;
         self.flushed_end = to;
         self.high_watermark = self.high_watermark.min(to);
@@ -175,6 +176,7 @@ impl LogState {
         self.purge.truncate(Offset::FIRST);
         self.log_start = log_start;
         self.local_start = start;
+        self.skipped_end = Offset::FIRST;
         self.log_end = start;
         self.flushed_end = start;
         self.high_watermark = start;

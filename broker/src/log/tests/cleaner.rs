@@ -47,7 +47,7 @@ fn large_log(node: &Node) -> Arc<Log> {
     log
 }
 
-fn wait_until(what: &str, condition: impl Fn() -> bool) {
+pub(super) fn wait_until(what: &str, condition: impl Fn() -> bool) {
     let deadline = Instant::now() + Duration::from_mins(1);
     while !condition() {
         assert!(Instant::now() < deadline, "timed out waiting for {what}");

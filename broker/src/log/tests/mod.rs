@@ -10,6 +10,7 @@ mod compaction;
 mod compaction_passes;
 mod deletion;
 mod dirs;
+mod discarded;
 mod follower;
 mod full_disk;
 mod leftovers;

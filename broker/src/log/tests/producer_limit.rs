@@ -89,6 +89,116 @@ fn a_follower_far_above_its_limit_cuts_only_its_largest_logs_and_keeps_open_tran
     assert_eq!((ids(healthy).len(), ids(flooded)), (20, newest));
 }
 
+/// The offset of the stored batch, if this one counts as its retry.
+fn original(log: &Log, producer: i64, sequence: i32) -> Result<Option<i64>, AppendError> {
+    let appended = append(log, batch_of(producer, sequence, false), 0)?;
+    Ok(appended.duplicate.then_some(appended.base_offset.get()))
+}
+
+fn evicted_batches(node: &Node) -> u64 {
+    node.manager.context().evicted_batches().used()
+}
+
+/// Lets all producers be idle, and evicts them.
+fn evict_all(node: &Node) {
+    for _ in 0..2 {
+        node.maintain();
+        node.clock.advance(13 * 3_600_000);
+    }
+}
+
+#[test]
+fn an_evicted_producer_keeps_its_last_batches_until_it_expires() {
+    let mut node = Node::start(SimDisk::new());
+    node.use_format(7);
+    node.manager.set_options(limited(4));
+    let log = log_of(&node, 0);
+    write(&node, &log, 1..5);
+    for sequence in 1..3 {
+        append_flushed(&node, &log, batch_of(1, sequence, false));
+    }
+    node.maintain();
+    node.clock.advance(3_600_000);
+    (0..6).for_each(|_| node.maintain());
+    assert_eq!(
+        (ids(&log), used(&node), evicted_batches(&node)),
+        (vec![], 0, 6)
+    );
+    append_flushed(&node, &log, batch_of(2, 1, false));
+    drop(log);
+    for start in 0..3 {
+        let log = log_of(&node, 0);
+        let retries = [(1, 0), (1, 1), (1, 2), (2, 0), (2, 1), (3, 0)];
+        let originals = retries.map(|(producer, sequence)| original(&log, producer, sequence));
+        assert_eq!(originals, [0, 4, 5, 1, 6, 2].map(|it| Ok(Some(it))));
+        let gap = AppendError::OutOfOrderSequence {
+            expected: 3,
+            got: 4,
+        };
+        assert_eq!(original(&log, 1, 4), Err(gap));
+        assert_eq!(ids(&log), [2], "start {start}");
+        drop(log);
+        node = if start == 0 {
+            node.restart()
+        } else {
+            node.crash(start)
+        };
+        node.use_format(7);
+    }
+    let log = log_of(&node, 0);
+    for _ in 0..2 {
+        node.clock.advance(25 * 3_600_000);
+        node.maintain();
+    }
+    assert_eq!((ids(&log), evicted_batches(&node)), (vec![], 0));
+}
+
+#[test]
+fn snapshots_have_no_evicted_producers_before_format_7() {
+    let node = Node::start(SimDisk::new());
+    node.use_format(6);
+    node.manager.set_options(limited(4));
+    let log = log_of(&node, 0);
+    write(&node, &log, 0..5);
+    evict_all(&node);
+    append_flushed(&node, &log, batch_of(1, 1, false));
+    assert_eq!(evicted_batches(&node), 4);
+    node.manager.close().expect("closed");
+    let paths = super::transactions::files_with_suffix(&node.disk, ".snapshot");
+    assert!(!paths.is_empty());
+    for path in paths {
+        let bytes = crate::log::files::read_small(&node.disk, &path, 1000).expect("readable");
+        assert_eq!(bytes.expect("a snapshot")[0], 3);
+    }
+}
+
+#[test]
+fn a_follower_recognizes_the_retries_of_the_recent_producers_that_it_has_evicted() {
+    let node = Node::start(SimDisk::new());
+    node.manager.set_options(limited(40));
+    let log = log_of(&node, 0);
+    write(&node, &log, 1..200);
+    node.maintain();
+    assert_eq!(ids(&log).len(), 70);
+    for producer in 1..200 {
+        assert_eq!(original(&log, producer, 0), Ok(Some(producer - 1)));
+    }
+}
+
+#[test]
+fn a_flood_of_producers_costs_only_the_oldest_evicted_ones_of_its_own_log() {
+    let node = Node::start(SimDisk::new());
+    node.manager.set_options(limited(10));
+    let (healthy, flooded) = (log_of(&node, 0), log_of(&node, 1));
+    write(&node, &healthy, 1..11);
+    write(&node, &flooded, 1..501);
+    evict_all(&node);
+    assert_eq!((used(&node), evicted_batches(&node)), (0, 80));
+    assert_eq!(original(&healthy, 1, 0), Ok(Some(0)));
+    assert_eq!(original(&flooded, 431, 0), Ok(Some(430)));
+    assert_eq!(original(&flooded, 430, 0), Ok(None));
+}
+
 #[test]
 fn logs_with_far_more_producers_than_the_limit_open_within_it_and_whole() {
     // Logs that open at the same time count each other's producers, so all may be cut to their share of half the limit.

@@ -144,12 +144,82 @@ fn a_retry_of_old_records_is_known_until_their_producer_has_been_silent_for_long
     assert_eq!(log.producers(), []);
 }
 
+/// Appends the first batch of an unknown producer, which needs a retry.
+fn begin_at(log: &Log, sequence: i32, epoch: i16, values: &[&str]) {
+    let send = || append(log, idempotent_batch(sequence, epoch, values), 0);
+    assert_eq!(send(), Err(AppendError::UnconfirmedSequence(sequence)));
+    send().expect("appended");
+}
+
+#[test]
+fn the_first_batch_of_an_unknown_producer_is_the_one_that_returns_without_an_earlier_one() {
+    const MAX: i32 = i32::MAX;
+    // The sequences as they arrive, each with its leader epoch. Only the last one is accepted.
+    let cases: [(&str, &[(i32, i32)]); 6] = [
+        ("the first is late", &[(1, 0), (2, 0), (0, 0)]),
+        ("forgotten", &[(7, 0), (8, 0), (9, 0), (7, 0)]),
+        (
+            "forgotten, and the first is late",
+            &[(8, 0), (7, 0), (8, 0), (7, 0)],
+        ),
+        (
+            "the first has expired in the client",
+            &[(7, 0), (8, 0), (8, 0)],
+        ),
+        (
+            "another leader may have refused the first",
+            &[(1, 0), (1, 1), (0, 1)],
+        ),
+        ("sequences wrap", &[(1, 0), (MAX, 0), (1, 0), (MAX, 0)]),
+    ];
+    for (name, arrivals) in cases {
+        let node = Node::start(SimDisk::new());
+        let log = node.log(small_segments());
+        for (index, &(sequence, epoch)) in arrivals.iter().enumerate() {
+            if index == 0 || arrivals[index - 1].1 != epoch {
+                log.begin_epoch(LeaderEpoch::new(epoch));
+            }
+            let error = append(&log, idempotent_batch(sequence, 0, &["a"]), epoch).err();
+            let is_last = index == arrivals.len() - 1;
+            let expected = (!is_last).then_some(AppendError::UnconfirmedSequence(sequence));
+            assert_eq!(error, expected, "{name}, batch {index}");
+        }
+    }
+}
+
+#[test]
+fn no_batch_takes_the_place_of_a_first_one_that_the_disk_has_refused() {
+    let node = Node::start(SimDisk::new());
+    let log = node.log(small_segments());
+    append_flushed(&node, &log, batch(&["other"]));
+    let send = |sequence| append(&log, idempotent_batch(sequence, 0, &["a"]), 0);
+    for _ in 0..2 {
+        node.disk.set_capacity(Some(node.disk.used() + 20));
+        let _ = send(0);
+        let _ = node.wal.sync_all();
+        assert_eq!(log.producers(), []);
+        node.disk.set_capacity(None);
+        assert_eq!(send(1), Err(AppendError::UnconfirmedSequence(1)));
+    }
+}
+
+#[test]
+fn no_batch_takes_the_place_of_a_first_one_that_was_truncated() {
+    let node = Node::start(SimDisk::new());
+    let log = node.log(small_segments());
+    append_flushed(&node, &log, batch(&["other"]));
+    append_flushed(&node, &log, idempotent_batch(0, 0, &["a"]));
+    (log.truncate_to(offset(1), TruncationReason::Recopy)).expect("truncated");
+    let send = |sequence| append(&log, idempotent_batch(sequence, 0, &["a"]), 1);
+    assert_eq!(send(1), Err(AppendError::UnconfirmedSequence(1)));
+    assert_eq!(send(0).map(|it| it.base_offset), Ok(offset(1)));
+}
+
 #[test]
 fn sequences_have_no_gap_and_epochs_never_fall() {
     let node = Node::start(SimDisk::new());
     let log = node.log(small_segments());
-    append(&log, idempotent_batch(5, 1, &["a"]), 0)
-        .expect("an unknown producer may begin anywhere, as in Kafka");
+    begin_at(&log, 5, 1, &["a"]);
     let gap = append(&log, idempotent_batch(7, 1, &["a"]), 0);
     assert_eq!(
         gap,
@@ -178,7 +248,7 @@ fn sequences_have_no_gap_and_epochs_never_fall() {
 fn sequences_wrap() {
     let node = Node::start(SimDisk::new());
     let log = node.log(small_segments());
-    append(&log, idempotent_batch(i32::MAX - 1, 0, &["a", "b"]), 0).expect("appended");
+    begin_at(&log, i32::MAX - 1, 0, &["a", "b"]);
     append(&log, idempotent_batch(0, 0, &["c"]), 0).expect("wrapped");
     assert!(
         append(&log, idempotent_batch(i32::MAX - 1, 0, &["a", "b"]), 0)

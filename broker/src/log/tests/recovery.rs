@@ -233,6 +233,10 @@ fn a_producer_snapshot_older_than_the_log_start_is_not_used() {
     write(&disk, &old, &bytes, 0);
     let log = Node::start(disk).log(small_segments());
     assert_eq!(log.offsets().log_start, offset(30));
+    assert_eq!(
+        append(&log, idempotent_batch(30), 0),
+        Err(AppendError::UnconfirmedSequence(30))
+    );
     assert!(
         !append(&log, idempotent_batch(30), 0)
             .expect("the producer has no state")

@@ -425,6 +425,8 @@ fn txn_rule_14_an_unknown_producer_begins_with_its_first_batch() {
     let it = Fixture::new(V1);
     it.verify(0, 5);
     assert_eq!(it.send(0, 6, it.verify(0, 6)), out_of_order(5, 6));
+    let unconfirmed = Err(AppendError::UnconfirmedSequence(5));
+    assert_eq!(it.send(0, 5, it.verify(0, 5)), unconfirmed);
     it.write(0, 5);
 }
 

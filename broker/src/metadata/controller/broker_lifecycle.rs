@@ -120,6 +120,9 @@ pub trait LocalHealth: Sync {
     /// Receives what the heartbeats have found out. A node whose disk has stalled, or that is cut off, can't learn
     /// it from its image.
     fn set_standing(&self, is_fenced: bool, isolation: Option<Isolation>);
+    /// Receives the time until which no other node can have taken over a partition of this one. `None` if
+    /// leaders need not care.
+    fn set_lease(&self, end: Option<Instant>);
 }
 
 /// Sends heartbeats as long as the node is registered. A fenced node continues to send them: the
@@ -137,7 +140,7 @@ pub async fn send_heartbeats(
     let mut was_fenced = false;
     let (mut detector, mut last_round) = (IsolationDetector::default(), Instant::now());
     loop {
-        let due = Instant::now() + options.heartbeat_interval;
+        let sent = Instant::now();
         let (image, state) = (plane.image(), health.disk_state());
         let heartbeat = Heartbeat {
             node: node.id,
@@ -170,6 +173,9 @@ pub async fn send_heartbeats(
             };
         };
         leader_hint = replies.leader_hint;
+        let is_health_enabled = options.is_health_enabled(&image);
+        let lease = replies.lease(node.id, &*plane, options);
+        health.set_lease(is_health_enabled.then_some(sent + lease));
         match replies.is_fenced {
             Some(true) if !was_fenced => {
                 tracing::warn!(
@@ -183,20 +189,18 @@ pub async fn send_heartbeats(
             }
             _ => {}
         }
-        if replies.contact == Contact::Nothing
-            && (health.has_links()
-                || (asks_all && !may_others_take_over(node.id, &image, prober, options).await))
-        {
+        if replies.contact == Contact::Nothing && health.has_links() {
             replies.contact = Contact::Peers;
+        } else if replies.contact == Contact::Nothing && asks_all {
+            replies.contact = probe_voters(node.id, &image, prober, options).await;
         }
         let elapsed = std::mem::replace(&mut last_round, Instant::now()).elapsed();
         let isolation = detector.update(replies.contact, elapsed, options);
-        let isolation = isolation.filter(|_| options.is_health_enabled(&image));
-        health.set_standing(was_fenced, isolation);
+        health.set_standing(was_fenced, isolation.filter(|_| is_health_enabled));
         if replies.is_disk_state_ignored && replies.is_fenced == Some(false) {
             be_silent_while_stalled(health, options).await;
         }
-        tokio::time::sleep_until(due).await;
+        tokio::time::sleep_until(sent + options.heartbeat_interval).await;
     }
 }
 
@@ -207,6 +211,12 @@ struct Replies {
     /// `None` if no controller has answered.
     is_fenced: Option<bool>,
     is_disk_state_ignored: bool,
+    /// Whether the controller that has answered is another node.
+    is_controller_remote: bool,
+    /// Whether a node that is not the controller says that this one is fenced.
+    reports_fence: bool,
+    /// The nodes that know no controller.
+    leaderless: Vec<NodeId>,
 }
 
 impl Replies {
@@ -221,6 +231,9 @@ impl Replies {
             leader_hint: None,
             is_fenced: None,
             is_disk_state_ignored: false,
+            is_controller_remote: false,
+            reports_fence: false,
+            leaderless: Vec::new(),
         };
         for (from, reply) in replies {
             let contact = match reply {
@@ -233,6 +246,7 @@ impl Replies {
                     // This node may still take itself for the controller, and know nothing.
                     all.is_fenced = all.is_fenced.max(Some(fenced));
                     all.is_disk_state_ignored |= !reads_disk_state;
+                    all.is_controller_remote |= from != node;
                     let is_behind = (fenced && image.active_epoch(node).is_some())
                         || (degraded && !image.is_degraded(node));
                     Contact::Controller { is_behind }
@@ -240,6 +254,8 @@ impl Replies {
                 HeartbeatReply::NotLeader { leader, fenced } => {
                     let leader = leader.filter(|leader| *leader != from);
                     all.leader_hint = leader.or(all.leader_hint);
+                    all.leaderless.extend(leader.is_none().then_some(from));
+                    all.reports_fence |= fenced;
                     match (from == node, fenced) {
                         (true, _) => Contact::Nothing,
                         (false, false) => Contact::Peers,
@@ -252,6 +268,27 @@ impl Replies {
         }
         Some(all)
     }
+
+    /// For how long after the heartbeat no other node can have taken over (rule leader-lease). Refused
+    /// connections prove nothing here, because a firewall may have refused them.
+    fn lease(
+        &self,
+        node: NodeId,
+        plane: &dyn MetadataPlane,
+        options: &ControllerOptions,
+    ) -> Duration {
+        let image = plane.image();
+        let may_elect = |it: &NodeId| *it != node && !self.leaderless.contains(it);
+        let has_rivals = voters(&image).filter(may_elect).count() * 2 > voters(&image).count();
+        match self.contact {
+            _ if self.reports_fence || self.is_fenced == Some(true) => Duration::ZERO,
+            Contact::Controller { is_behind: true } => Duration::ZERO,
+            _ if self.is_controller_remote || !has_rivals => options.lease(),
+            // A controller that is cut off takes longer to notice than the others.
+            Contact::Controller { .. } => options.lease().saturating_sub(plane.quorum_silence()),
+            _ => Duration::ZERO,
+        }
+    }
 }
 
 fn voters(image: &Image) -> impl Iterator<Item = NodeId> {
@@ -259,21 +296,31 @@ fn voters(image: &Image) -> impl Iterator<Item = NodeId> {
     voters.filter_map(|(node, role)| (role == VotingRole::Voter).then_some(node))
 }
 
-/// Whether the other nodes may have a controller, and have taken over a partition of this one. A voter that
-/// refuses connections is dead, but a silent one may be well.
-async fn may_others_take_over(
+/// Finds out whether the other nodes may have a controller, and have taken over a partition of this one. A
+/// silent voter may be well.
+async fn probe_voters(
     node: NodeId,
     image: &Image,
     prober: &dyn NodeProber,
     options: &ControllerOptions,
-) -> bool {
+) -> Contact {
     let others = voters(image).filter(|it| *it != node);
     let probes = others.filter_map(|it| image.node(it));
     let probes = probes.map(|it| timeout(options.probe_timeout(), prober.probe_node(it)));
-    let results = join_all(probes).await;
-    let is_silent = |it: &&_| matches!(it, Ok(ProbeResult::Silent) | Err(_));
-    results.iter().filter(is_silent).count() * 2 > voters(image).count()
-        && !leads_only_unreplicated(node, image)
+    let results = join_all(probes).await.into_iter();
+    let results: Vec<_> = results
+        .map(|it| it.unwrap_or(ProbeResult::Silent))
+        .collect();
+    let count = |result| results.iter().filter(|it| **it == result).count();
+    let (silent, refused) = (count(ProbeResult::Silent), count(ProbeResult::Refused));
+    let is_majority = |count| count * 2 > voters(image).count();
+    if !is_majority(silent + refused) || leads_only_unreplicated(node, image) {
+        Contact::Peers
+    } else if is_majority(silent) {
+        Contact::Nothing
+    } else {
+        Contact::Refusals
+    }
 }
 
 async fn send_heartbeat(

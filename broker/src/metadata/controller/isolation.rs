@@ -35,7 +35,10 @@ impl fmt::Display for Isolation {
 pub(super) enum Contact {
     /// No node has answered, and enough voters may be alive to elect a controller.
     Nothing,
-    /// A node has answered, or so many voters are dead that no other node can have taken over.
+    /// No node has answered, and so many voters refuse connections that the others could elect no
+    /// controller. They are dead, or a firewall rejects the connections.
+    Refusals,
+    /// A node has answered, or no other node can have taken over.
     Peers,
     PeerReportsFence,
     Controller {
@@ -90,6 +93,8 @@ impl IsolationDetector {
             }
             Contact::PeerReportsFence => Some(Isolation::Fenced),
             Contact::Peers => self.state.filter(|it| *it == Isolation::Fenced),
+            // A firewall limits the rate of its refusals, so silence and refusals take turns.
+            Contact::Refusals => self.state,
             Contact::Nothing => self.state.or(is_cut_off.then_some(Isolation::CutOff)),
         };
         self.state
@@ -106,7 +111,7 @@ pub(super) fn leads_only_unreplicated(node: NodeId, image: &Image) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::Contact::{Controller, Nothing, PeerReportsFence, Peers};
+    use super::Contact::{Controller, Nothing, PeerReportsFence, Peers, Refusals};
     use super::*;
 
     const WELL: Contact = Controller { is_behind: false };
@@ -134,6 +139,15 @@ mod tests {
                 (WELL, 1)
             ]),
             [None, cut_off, None, None, cut_off, None]
+        );
+    }
+
+    #[test]
+    fn refused_connections_neither_cut_a_node_off_nor_bring_it_back() {
+        let cut_off = Some(Isolation::CutOff);
+        assert_eq!(
+            states([(Refusals, 99), (Nothing, 3), (Refusals, 99), (Peers, 1)]),
+            [None, cut_off, cut_off, None]
         );
     }
 

@@ -92,12 +92,18 @@ impl ControllerOptions {
         }
     }
 
-    /// Whether unwell nodes are degraded, and isolated ones send their clients away.
+    /// Whether unwell nodes are degraded, isolated ones send their clients away, and leaders need a lease.
     fn is_health_enabled(&self, image: &Image) -> bool {
         let dynamic = image.config(&ConfigResource::BrokerDefault, HEALTH_ENABLE);
         dynamic.map_or(self.health_enable, |it| {
             it.trim().eq_ignore_ascii_case("true")
         })
+    }
+
+    /// How long a reply to a heartbeat proves that the node has no successor. A probe can get a silent node
+    /// fenced after `probe_after`, and a new controller can be elected a little earlier.
+    fn lease(&self) -> Duration {
+        self.probe_after * 2 / 3
     }
 
     /// Short enough that the result of a probe is known before the session times out.

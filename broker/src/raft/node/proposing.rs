@@ -75,6 +75,11 @@ impl MetadataPlane for RaftNode {
         self.leader.borrow().leader
     }
 
+    fn quorum_silence(&self) -> Duration {
+        let image = self.image();
+        self.status.lock().quorum_silence(&image)
+    }
+
     fn full_disks(&self) -> Arc<FullDisks> {
         self.full_disks.load_full()
     }

@@ -24,7 +24,7 @@ use crate::wal::Admission;
 pub enum Acks {
     /// acks=0: no acknowledgement.
     None,
-    /// acks=1: the leader has the records on disk.
+    /// acks=1: the leader has the records on disk, and knows that it has no successor which lacks them.
     Leader,
     /// acks=all: every in-sync replica has the records on disk.
     All,
@@ -166,18 +166,23 @@ impl Partition {
         let end = receipt.appended.end_offset;
         let outcome = {
             let mut state = self.state.lock();
-            let reached = if acks == Acks::All {
-                state.high_watermark
-            } else {
-                state.flushed_end
-            };
             match state.leader() {
                 Some(leader) if receipt.epoch >= leader.leads_since => {
+                    let is_reached = match acks {
+                        Acks::None => true,
+                        Acks::Leader => {
+                            end <= state.flushed_end && end <= self.acks_1_end(&state, leader)
+                        }
+                        Acks::All => end <= state.high_watermark,
+                    };
                     if state.lost_appends != receipt.lost_appends {
                         // This append may be among the lost ones, and other records may have its
                         // offsets by now.
                         Err(AppendError::DiskFull.into())
-                    } else if acks == Acks::None || reached >= end {
+                    } else if is_reached {
+                        if acks == Acks::Leader {
+                            state.acked_end = state.acked_end.max(end);
+                        }
                         Ok(())
                     } else if acks == Acks::All
                         && !leader.isr.has_minimum_for_clients()

@@ -91,6 +91,8 @@ impl Partition {
         if self.awaits_report(resume_point) {
             return Err(RejectReason::NotYetKnown);
         }
+        let reason = (self.keep_unreplicated(resume_point, reason))
+            .map_err(|error| FollowerLogError::from(error).reject_reason())?;
         let offsets = self.log.offsets();
         // Records below either log's start were deleted on purpose, so none of them is lost here.
         let first_needed = offsets.local_start.max(resume_point.start_at);

@@ -17,24 +17,29 @@ impl Partition {
         let Role::Leader(leader) = &state.role else {
             return due;
         };
-        state
-            .awaiting_flush
-            .take_reached(state.flushed_end, &mut due.acknowledged);
         if !leader.isr.has_minimum_for_clients() {
             state
                 .awaiting_commit
                 .take_below_minimum(&mut due.below_minimum);
         }
-        if let Some(to) = leader
-            .isr
-            .high_watermark()
-            .filter(|to| *to > state.high_watermark)
-        {
+        let moved_to = (leader.isr.high_watermark()).filter(|to| *to > state.high_watermark);
+        if let Some(to) = moved_to {
             assert!(
                 to <= state.flushed_end,
                 "the leader is in its own ISR, so nothing is committed that it has not flushed"
             );
             self.move_high_watermark(state, to, &mut due);
+        }
+        if let Some(leader) = state.leader().filter(|_| !state.awaiting_flush.is_empty()) {
+            let end = self.acks_1_end(state, leader);
+            state
+                .awaiting_flush
+                .take_reached(end, &mut due.acknowledged);
+            if let Some(last) = due.acknowledged.last() {
+                state.acked_end = state.acked_end.max(last.end);
+            }
+        }
+        if let Some(to) = moved_to {
             state
                 .awaiting_commit
                 .take_reached(to, &mut due.acknowledged);

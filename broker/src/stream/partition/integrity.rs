@@ -170,6 +170,9 @@ impl Partition {
                 "the replica leads although acknowledged records may be missing at its end: no other replica has more"
             );
         }
+        // Only committed records are deleted. After a crash the log may have forgotten both.
+        self.log
+            .advance_high_watermark(remote.map_or(Offset::FIRST, |it| it.log_start));
         if let Some(remote) = remote
             && self.continuation(remote, false) == Continuation::Diverged
         {

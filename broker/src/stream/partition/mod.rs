@@ -33,6 +33,7 @@ mod role;
 mod state;
 mod suspension;
 mod takeover;
+mod unreplicated;
 
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};

@@ -111,6 +111,13 @@ impl Partition {
         state.validate(self.node, &self.log.offsets());
         drop(state);
         let begins_to_lead = is_new_leader && role == NextRole::Leader;
+        if begins_to_lead {
+            // The source of a mirror decides about its offsets.
+            let is_alone = registration.replicas.len() == 1 && !registration.is_mirror();
+            if let Err(error) = self.log.settle_discarded(epoch, is_alone) {
+                tracing::warn!(topic = %self.topic, partition = %self.index(), %error, "the offsets are only skipped with the next append");
+            }
+        }
         if begins_to_lead && registration.mirror.is_some() {
             self.finish_takeover();
         }

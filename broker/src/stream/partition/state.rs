@@ -27,6 +27,10 @@ pub(super) struct ReplicaState {
     /// One past the last record on disk, as far as the log has reported it.
     pub(super) flushed_end: Offset,
     pub(super) high_watermark: Offset,
+    /// The end of the records that this process has acknowledged with acks=1.
+    pub(super) acked_end: Offset,
+    /// The end of the records from before this replica was opened, of which that is not known.
+    pub(super) recovered_end: Offset,
     /// How often the log lost appends that it had accepted, because the disk was full.
     pub(super) lost_appends: u64,
     /// Appends with acks=1. Empty unless this node leads.
@@ -102,6 +106,8 @@ impl ReplicaState {
             role: Role::Offline,
             flushed_end: offsets.flushed_end,
             high_watermark: offsets.high_watermark,
+            acked_end: Offset::FIRST,
+            recovered_end: offsets.flushed_end,
             lost_appends: 0,
             awaiting_flush: AckQueue::default(),
             awaiting_commit: AckQueue::default(),
@@ -173,6 +179,8 @@ impl ReplicaState {
     /// Takes over the offsets of a log that was truncated, or has begun again.
     pub(super) fn set_offsets(&mut self, log: &LogOffsets) {
         (self.flushed_end, self.high_watermark) = (log.flushed_end, log.high_watermark);
+        self.acked_end = self.acked_end.min(log.flushed_end);
+        self.recovered_end = self.recovered_end.min(log.flushed_end);
     }
 
     pub(super) fn is_closed(&self) -> bool {

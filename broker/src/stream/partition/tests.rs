@@ -1264,3 +1264,76 @@ fn rule_3_the_same_holds_for_a_compacted_log_without_another_sign_of_an_old_copy
         assert_eq!(follower.log().offsets().log_end.get(), 2, "{resumed:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn without_a_lease_acks_1_waits_for_its_renewal_or_for_the_followers() {
+    const LEASE: Duration = Duration::from_millis(500);
+    let node = TestNode::stepped();
+    let (partition, alone) = (node.partition("t"), node.partition("alone"));
+    let registration = registration(1, &[0, 1], &[0, 1]);
+    lead(&partition, &registration);
+    let waiter = Arc::new(RecordingWaiter::default());
+    let write = |partition, slot| {
+        append_with_waiter(partition, Acks::Leader, &waiter, slot);
+        node.flush();
+    };
+    let renew = || (node.partitions).set_lease(Some(tokio::time::Instant::now() + LEASE));
+    renew();
+    write(&partition, 0);
+    tokio::time::advance(LEASE).await;
+    write(&partition, 1);
+    write(&alone, 2);
+    assert_eq!(waiter.outcomes(), acknowledged(&[0, 2]));
+
+    let flushed = FollowerOffsets::flushed_to(Offset::new(4));
+    let (epoch, follower) = (registration.leader_epoch, NodeId::new(1));
+    partition.on_follower_ack(epoch, follower, BrokerEpoch::FIRST, flushed);
+    let receipt = append(&partition, Acks::Leader, 2).expect("it is accepted");
+    node.flush();
+    partition.when_acked(&receipt, Acks::Leader, Arc::clone(&waiter) as _, 3);
+    assert_eq!(waiter.outcomes(), acknowledged(&[0, 2, 1]));
+    renew();
+    assert_eq!(waiter.outcomes(), acknowledged(&[0, 2, 1, 3]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_lease_an_eligible_replica_outside_the_isr_holds_acks_1_back() {
+    let node = TestNode::stepped();
+    let partition = node.partition("t");
+    let mut shrunk = registration(1, &[0, 1], &[0]);
+    shrunk.elr = vec![NodeId::new(1)];
+    lead_with(&partition, &shrunk, 2);
+    (node.partitions).set_lease(Some(tokio::time::Instant::now()));
+    let waiter = Arc::new(RecordingWaiter::default());
+    append_with_waiter(&partition, Acks::Leader, &waiter, 0);
+    node.flush();
+    assert_eq!(waiter.outcomes(), []);
+    follow(&partition, &registration(2, &[0, 1], &[1]));
+    assert_eq!(waiter.outcomes(), failed(0, &PartitionError::NotLeader));
+}
+
+#[test]
+fn a_deposed_leader_sets_aside_only_what_it_has_acknowledged() {
+    for (acks, is_kept) in [(Acks::Leader, true), (Acks::All, false)] {
+        let node = TestNode::running();
+        let (leader, deposed) = (node.partition("t"), node.partition("other"));
+        follow_on(&leader, 0, placed(2, 0, 1)).expect("it continues");
+        lead(&deposed, &registration(1, &[0, 1], &[0, 1]));
+        append(&deposed, acks, 2).expect("it is accepted");
+        let receipt = append(&deposed, acks, 3).expect("it is accepted");
+        node.wal.sync_all().expect("synced");
+        deposed.when_acked(&receipt, acks, Arc::new(RecordingWaiter::default()), 0);
+        lead(&leader, &registration(7, &[0, 1], &[0, 1]));
+        let log = CapturedLog::json();
+        resume_with(&leader, &deposed).expect("it resumes");
+        assert_eq!(deposed.log().offsets().log_end.get(), 2);
+        let files = node.disk.files(std::path::Path::new("data"));
+        let kept = files
+            .iter()
+            .filter(|it| it.0.extension() == Some("unreplicated".as_ref()));
+        let sizes: Vec<u64> = kept.map(|it| it.1).collect();
+        let expected = is_kept.then_some(batch(3).len() as u64);
+        assert_eq!(sizes, Vec::from_iter(expected));
+        assert_eq!(log.text().contains("has acknowledged with acks=1"), is_kept);
+    }
+}

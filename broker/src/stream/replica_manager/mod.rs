@@ -21,6 +21,7 @@ use chronik_base::ids::{
 use chronik_base::timeouts::TimeoutScale;
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 pub use self::directories::report_directories;
 use self::image_changes::ImageChanges;
@@ -177,6 +178,16 @@ impl ReplicaManager {
     /// that has checked it.
     pub fn expect_repairs(&self) {
         self.signals.enable_repairs();
+    }
+
+    /// Until when no other node can have taken over from this one (rule leader-lease). With `None`, leaders
+    /// don't ask.
+    pub fn set_lease(&self, end: Option<Instant>) {
+        if self.signals.lease.set_end(end) {
+            for partition in self.replicas.load().iter() {
+                partition.on_lease_renewed();
+            }
+        }
     }
 
     /// Applies the current registrations of these replicas again, because they have met a prerequisite.

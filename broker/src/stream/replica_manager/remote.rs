@@ -121,7 +121,10 @@ pub async fn skip_recoveries(manager: Arc<ReplicaManager>, metadata: Arc<dyn Met
 
 fn skipping_commits(recovery: &LogRecovery) -> [RemoteCommit; 2] {
     let partition = recovery.partition();
-    tracing::warn!(topic = %partition.topic(), partition = %partition.index(), "this node has no object store, so it leads without comparing its log with the uploaded one");
+    // Otherwise the metadata has only a log start.
+    if recovery.remote_log().manifest.is_some() {
+        tracing::warn!(topic = %partition.topic(), partition = %partition.index(), "this node has no object store, so it leads without comparing its log with the uploaded one");
+    }
     let drop = RemoteChange::Drop {
         previous: recovery.remote_log().manifest_object(),
         log_start: partition.offsets().log_start,

@@ -157,6 +157,19 @@ fn take_u64(bytes: &mut &[u8]) -> Option<u64> {
 }
 
 impl<'a> Entries<'a> {
+    /// The entries of the round with which `bytes` begin, and its size, whatever its checksum and the
+    /// length in its header say. `None` if they are malformed.
+    pub(super) fn unchecked(bytes: &'a [u8]) -> Option<(Self, u64)> {
+        let table_bytes = u32::from_le_bytes(*bytes.get(40..)?.first_chunk()?);
+        let (table, data) = (bytes.get(HEADER_BYTES..)?).split_at_checked(table_bytes as usize)?;
+        let entries = Self { table, data };
+        let mut rest = entries.clone();
+        while !rest.table.is_empty() {
+            rest.parse()?;
+        }
+        Some((entries, (bytes.len() - rest.data.len()) as u64))
+    }
+
     /// Parses the next entry. `None` if it is malformed.
     fn parse(&mut self) -> Option<Entry<'a>> {
         let kind = take(&mut self.table, 1)?[0];

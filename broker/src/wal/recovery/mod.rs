@@ -4,6 +4,7 @@
 //! holes. `scan` finds the live rounds and any damage, and `replay` writes their appends again.
 //! Damage never prevents a start: the loss is noted, and the damaged files leave the journal.
 
+mod discarded;
 mod file_scan;
 mod replay;
 mod scan;
@@ -13,6 +14,7 @@ use std::path::Path;
 
 use chronik_base::io::disk::{Disk, OpenMode, create_dir_durably, remove_if_there};
 
+pub use self::discarded::{DiscardedAppend, DiscardedRounds};
 use self::file_scan::{Condition, ScannedFile};
 use self::scan::JournalScan;
 use super::journal::ALIGNMENT;
@@ -35,6 +37,7 @@ pub(super) struct RecoveredJournal {
     /// Whether the journal had rounds. Then the next generation must durably mark them as spent
     /// before any file is changed.
     pub(super) had_rounds: bool,
+    pub(super) discarded: DiscardedRounds,
 }
 
 /// A damage of the journal.
@@ -101,6 +104,7 @@ pub(super) fn recover(
             .context("sync the file system of", root)?;
     }
     replay::replay(&scan, disk, root, options.open_files)?;
+    let discarded = discarded::find_discarded(&scan, disk, root)?;
     // From here on the journal's files are not needed, not even as the evidence of a loss.
     let next_generation = scan.next_generation();
     let progress = Progress {
@@ -128,6 +132,7 @@ pub(super) fn recover(
         progress,
         last_id: ids.map(|id| id.0).max().unwrap_or(0),
         had_rounds: scan.newest_generation() > 0,
+        discarded,
     })
 }
 

@@ -141,6 +141,8 @@ fn a_single_node_that_has_lost_its_journal_continues_its_backup() {
 fn send(cluster: &Cluster, topic: &str, producer: i64, sequence: i32) -> i16 {
     const UNKNOWN_TOPIC: i16 = 3;
     const NOT_LEADER: i16 = 6;
+    /// The partition does not know the producer, and waits for its retry.
+    const NOT_ENOUGH_REPLICAS: i16 = 19;
     let batch = BatchBuilder::new(Compression::None)
         .idempotent(
             ProducerId::new((1 << 40) + producer),
@@ -157,7 +159,7 @@ fn send(cluster: &Cluster, topic: &str, producer: i64, sequence: i32) -> i16 {
         let leader = &cluster[cluster.partition_leader(0, topic, 0)];
         let leader = Some(leader).filter(|it| it.is_running())?;
         let code = produce(&mut RawConnection::open(leader), topic, &batch);
-        Some(code).filter(|it| ![UNKNOWN_TOPIC, NOT_LEADER].contains(it))
+        Some(code).filter(|it| ![UNKNOWN_TOPIC, NOT_LEADER, NOT_ENOUGH_REPLICAS].contains(it))
     })
 }
 

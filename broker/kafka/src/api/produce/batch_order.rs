@@ -1,12 +1,12 @@
-//! Gives a batch the retriable error with which this replica has refused the one before it on its
-//! connection, where its sequences would do harm.
+//! Gives a batch the retriable error with which this replica has refused its producer's batch before it on
+//! the connection. In the log, its sequences would do harm:
 //!
-//! - In a transaction they would get OUT_OF_ORDER_SEQUENCE_NUMBER, after which librdkafka fails the
-//!   transaction.
+//! - After OUT_OF_ORDER_SEQUENCE_NUMBER librdkafka fails a transaction. Without one it begins a new epoch, in
+//!   which no partition recognizes its retries.
 //! - With a shared producer id they may be accepted (mirroring rule 19): the other producer may have
 //!   filled the gap, and librdkafka takes the acknowledgement of a batch for one of all before it.
-//! - In a topic that validates schemas, a batch may be refused only because the registry is away. If it is
-//!   its producer's first one, the log would accept the next.
+//! - If the log does not know the producer, it would take a batch that gets there twice for the oldest one
+//!   (rule first-batch).
 
 use chronik_base::ids::TopicPartition;
 use chronik_base::record::batch::BatchHeader;
@@ -29,23 +29,21 @@ impl RequestAppender {
         &mut self,
         mut batch: PartitionBatch,
     ) -> Result<PartitionBatch, ErrorCode> {
-        let Some(header) = batch.header else {
+        let with_producer = batch.header.and_then(|it| Some((it, it.producer()?)));
+        let Some((header, producer)) = with_producer else {
             return Ok(batch);
         };
-        batch.may_share_id = header.producer().is_some_and(|id| self.may_share(id));
-        let is_validated = batch.validation.is_some() && header.producer().is_some();
-        if batch.may_share_id || header.is_transactional() || is_validated {
-            let partition = batch.partition.id();
-            self.ordered.push(OrderedBatch {
-                outcome: self.outcomes.len() + self.checked.len(),
-                partition,
-                header,
-            });
-            let refused = &self.context.session.refused_batches;
-            refused
-                .check(partition, &header)
-                .inspect_err(|&error| count_request(&batch.partition, Some(error)))?;
-        }
+        batch.may_share_id = self.may_share(producer);
+        let partition = batch.partition.id();
+        self.ordered.push(OrderedBatch {
+            outcome: self.outcomes.len() + self.checked.len(),
+            partition,
+            header,
+        });
+        let refused = &self.context.session.refused_batches;
+        refused
+            .check(partition, &header)
+            .inspect_err(|&error| count_request(&batch.partition, Some(error)))?;
         Ok(batch)
     }
 

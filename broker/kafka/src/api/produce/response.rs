@@ -167,8 +167,8 @@ pub(super) fn rejected_response(
         | AppendError::InvalidTransactionState(_)
         | AppendError::NotInTransaction(_)
         | AppendError::CoordinatorFenced { .. } => response.log_start_offset = log_start_offset,
-        // The error code alone would make users look for `max.message.bytes`.
-        AppendError::DecompressedTooLarge { .. } => {
+        // The error code alone would make users look for `max.message.bytes`, or for a node that is down.
+        AppendError::DecompressedTooLarge { .. } | AppendError::UnconfirmedSequence(_) => {
             response.error_message = Some(error.to_string());
         }
         // The error code only says that there is a problem with the storage.

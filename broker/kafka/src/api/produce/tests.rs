@@ -1,5 +1,6 @@
 //! Tests Produce with a real log and WAL. The test decides when the WAL is flushed.
 
+mod batch_order;
 mod connection;
 mod schema_ids;
 mod shared_ids;

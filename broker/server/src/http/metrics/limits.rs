@@ -54,7 +54,7 @@ impl Collector for LimitsCollector {
             .load(Ordering::Relaxed);
         let evictions = (
             "chronik_producer_states_evicted",
-            "Producers that were removed from a partition before their expiry",
+            "Producers of which a partition has kept only the last batches, to save memory",
         );
         encode_counter(encoder, evictions, evicted as f64)?;
         let (name, help) = (

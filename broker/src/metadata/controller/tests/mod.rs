@@ -23,6 +23,7 @@ use crate::metadata::{Command, Image, MetadataPlane, Node, Outcome, Proposal, Pr
 
 mod addresses;
 mod degradation;
+mod lease;
 mod rebalance;
 mod stalled_disks;
 mod unclean;

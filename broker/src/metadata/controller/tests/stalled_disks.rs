@@ -8,6 +8,8 @@ use crate::metadata::heartbeat::{LinkReport, SyncReport};
 pub(super) struct TestDisk {
     state: Mutex<DiskState>,
     is_fenced: AtomicBool,
+    /// The end of the last lease, and how much of it was left when it began.
+    pub(super) lease: Mutex<(Option<tokio::time::Instant>, Duration)>,
 }
 
 impl LocalHealth for TestDisk {
@@ -33,6 +35,11 @@ impl LocalHealth for TestDisk {
 
     fn set_standing(&self, is_fenced: bool, _: Option<Isolation>) {
         self.is_fenced.store(is_fenced, Ordering::Relaxed);
+    }
+
+    fn set_lease(&self, end: Option<tokio::time::Instant>) {
+        let left = end.map_or_default(|end| end - tokio::time::Instant::now());
+        *self.lease.lock() = (end, left);
     }
 }
 
@@ -209,7 +216,7 @@ async fn a_stalled_node_finds_a_controller_of_an_earlier_release_and_gets_itself
 }
 
 /// The metadata plane of a node whose Raft log waits for the disk.
-struct StaleImage(Arc<Image>);
+pub(super) struct StaleImage(pub(super) Arc<Image>);
 
 impl MetadataPlane for StaleImage {
     fn image(&self) -> Arc<Image> {

@@ -253,7 +253,7 @@ async fn without_the_registry_known_ids_pass_and_a_batch_with_another_is_retried
         "A record's schema id can't be checked now. It is away"
     );
 
-    // The log does not know this producer, so it would accept any of its batches as the first.
+    // The log does not know this producer, so it can't tell that a batch is missing.
     let send = async |sequence, id| {
         let batch = values(Compression::None, [id]).idempotent(
             ProducerId::new(9),
