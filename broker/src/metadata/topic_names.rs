@@ -43,7 +43,12 @@ pub fn check_name(name: &str) -> Result<(), TopicNameError> {
     if name.is_empty() {
         return invalid("it is empty".to_owned());
     }
-    if name == "." || name == ".." || RESERVED.contains(&name) {
+    if RESERVED.contains(&name) {
+        return invalid(format!(
+            "{name:?} is reserved for a directory of the broker"
+        ));
+    }
+    if name == "." || name == ".." {
         return invalid(format!("{name:?} is not allowed"));
     }
     if name.len() > MAX_NAME_LENGTH {

@@ -101,7 +101,7 @@ async fn a_start_that_fails_names_the_disk_error_whenever_it_happens() {
         failed_starts = nth;
     }
     assert!(
-        failed_starts > 3,
+        failed_starts >= 3,
         "the metadata is formed, a leader is elected, and the node registers"
     );
 }

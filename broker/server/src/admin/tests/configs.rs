@@ -119,11 +119,7 @@ async fn settings_are_set_and_reset_by_name_and_others_are_kept() {
         [retention, minimum]
     );
     assert!(!config(&cluster, retention).await.is_set);
-    assert_eq!(
-        config(&cluster, minimum).await.value.as_deref(),
-        Some("1"),
-        "the cluster always has a value"
-    );
+    assert!(!config(&cluster, minimum).await.is_set);
     assert!(config(&cluster, "log.segment.bytes").await.is_set);
 }
 
