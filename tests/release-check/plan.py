@@ -19,7 +19,7 @@ from step import Step
 HERE = "tests/release-check"
 API_FUZZER = "tests/api-fuzz/*"
 # The commit of each release, as in tests/src/release.rs.
-RELEASES = ("e72c373", "b6c80e11", "f23af196", "70d79aa5")
+RELEASES = ("e72c373", "b6c80e11", "f23af196", "70d79aa5", "5f773487")
 
 # Only lint reads these, unless a step names one as an input or in its command.
 PROSE_AND_SCRIPTS = (

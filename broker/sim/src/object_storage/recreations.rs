@@ -118,7 +118,7 @@ impl Workload {
             assignment: vec![cluster.random_nodes(plan.replicas)],
             configs: vec![("retention.ms".to_owned(), "-1".to_owned())],
         }));
-        while !(cluster.newest_image()).is_some_and(|it| it.topic_by_id(id).is_some()) {
+        while (cluster.newest_image()).is_none_or(|it| it.topic_by_id(id).is_none()) {
             cluster.propose(command.clone()).await;
             self.pause(100).await;
         }

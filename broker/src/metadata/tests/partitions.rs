@@ -375,7 +375,7 @@ fn rule_10_lowering_the_minimum_empties_the_eligible_leaders_in_the_same_command
     let before = cluster.partition("orders").partition_epoch;
     cluster.apply(Command::SetConfigs {
         resource: ConfigResource::Topic("orders".into()),
-        changes: vec![("min.insync.replicas".to_owned(), None)],
+        changes: vec![("min.insync.replicas".to_owned(), Some("1".to_owned()))],
     });
     assert_eq!(cluster.partition("orders").elr, ids(&[]));
     assert_eq!(cluster.partition("orders").partition_epoch, before.next());

@@ -600,7 +600,7 @@ fn listeners_are_told_what_there_is_and_then_each_change_in_order() {
     node.command(Command::DeleteTopic(topic));
     assert_eq!(events.take(), ["resigned t-0", "resigned t-1"]);
     node.create("t", 1);
-    assert_eq!(events.take(), ["elected t-0 0"]);
+    assert_eq!(events.take(), ["elected t-0 1"]);
     node.command(Command::FenceNode {
         node: NODE,
         epoch: broker_epoch(&node.plane),

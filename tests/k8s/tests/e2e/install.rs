@@ -241,6 +241,12 @@ fn an_upgrade_of_the_operator_from_the_previous_release_70d79aa5_restarts_no_nod
     assert_upgrade_from(Release::find("70d79aa5"), "0.3.0");
 }
 
+#[test]
+#[ignore = "needs Kubernetes and the images of 5f773487: make e2e-long"]
+fn an_upgrade_of_the_operator_from_the_previous_release_5f773487_restarts_no_node() {
+    assert_upgrade_from(Release::find("5f773487"), "0.4.0");
+}
+
 fn assert_upgrade_from(release: Option<Release>, version_of_crds: &str) {
     let Some(release) = release else {
         chronik_tests::skip("tests/k8s/released was not run (CHRONIK_E2E_RELEASED)");
