@@ -86,7 +86,7 @@ spec:
                   retention:
                     description: |-
                       How long backups are kept, such as `12h` or `7d`. Deleted records stay in the bucket for as
-                      long. Defaults to `1d`.
+                      long. Defaults to `7d`.
                     maxLength: 24
                     nullable: true
                     type: string

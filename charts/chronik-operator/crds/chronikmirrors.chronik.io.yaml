@@ -48,7 +48,11 @@ spec:
             description: What is copied, from where, and which topics this cluster takes over.
             properties:
               acls:
-                description: Whether ACLs are copied, except those of principals that have a `ChronikUser`.
+                description: |-
+                  Whether ACLs are copied, except those of principals that have a `ChronikUser`. Topics with ACLs
+                  then need a cluster with `authorization`. Defaults to true, or to false for a mirror that an
+                  operator up to 0.4 has begun.
+                nullable: true
                 type: boolean
               adopt:
                 description: |-
@@ -113,7 +117,9 @@ spec:
                   are refused until the topic is promoted.
                 type: boolean
               groups:
-                description: The groups whose offsets are copied. Defaults to none.
+                description: |-
+                  The groups whose offsets are copied. Defaults to all, or to none for a mirror that an operator up
+                  to 0.4 has begun.
                 nullable: true
                 properties:
                   exclude:
@@ -125,17 +131,22 @@ spec:
                     maxItems: 100
                     type: array
                   include:
-                    description: The names to copy. `.*` matches all.
+                    description: The names to copy. `.*` matches all, and an empty list none.
                     items:
                       maxLength: 1024
                       minLength: 1
                       type: string
                     maxItems: 100
-                    minItems: 1
                     type: array
                 required:
                 - include
                 type: object
+              minInsyncReplicas:
+                description: |-
+                  Whether topics get at least the `min.insync.replicas` that they have at the source. Needs cluster
+                  version 7. Defaults to true, or to false for a mirror that an operator up to 0.4 has begun.
+                nullable: true
+                type: boolean
               paused:
                 description: Whether nothing is copied for now.
                 type: boolean
@@ -161,7 +172,10 @@ spec:
                     nullable: true
                     type: integer
                   fenceWithAcl:
-                    description: Whether an ACL at the source denies writes to the topics first.
+                    description: |-
+                      Whether an ACL at the source denies writes to the topics first. If unset, it does once the
+                      producers have stopped, where the source allows that, unless an operator up to 0.4 has begun the mirror.
+                    nullable: true
                     type: boolean
                   timeoutSeconds:
                     description: |-
