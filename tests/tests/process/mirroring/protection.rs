@@ -81,7 +81,7 @@ fn mirror_rule_20_only_a_promotion_that_would_succeed_fences_and_one_that_may_no
     allow(&old, "ANONYMOUS", "--cluster --operation describe");
     let promoted = new.mirror("promote", "--all").expect_success();
     assert!(promoted.contains("not fenced for orders,"), "{promoted}");
-    assert!(promoted.contains("Alter"), "{promoted}");
+    assert!(promoted.contains("needs ALTER on cluster"), "{promoted}");
     old.cluster[0].produce("orders", "late\n");
 }
 
