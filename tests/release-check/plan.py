@@ -126,6 +126,7 @@ SIMULATIONS = {
     "accidents": ("ACCIDENTS=1", 0),
     "store": ("STORE=1", 0),
     "mirrors": ("MIRRORS=1", 8000),
+    "recreations": ("RECREATIONS=1", 0),
 }
 SEEDS_PER_MODE, SEEDS_PER_STEP = 1000, 500
 DAMAGE_CASES_PER_STEP, NIGHTLY_DAMAGE_CASES = 100, 1000
@@ -245,7 +246,7 @@ def client_steps(*, is_nightly: bool) -> Iterator[Step]:
         Step("wire-diff", "make wire-diff", binary_inputs("tests/wire-diff"), r"^(\d+) cases of \d+ APIs", minutes=2),
         Step("avro-diff", "make avro-diff", inputs("tests/schema"), RUST_TESTS, minutes=2),
         *pytest_steps(mirror, MIRROR_GROUPS, is_nightly=is_nightly),
-        Step("recipes", "make recipes-test", recipe_inputs, PASSED, minutes=6),
+        Step("recipes", "make recipes-test", recipe_inputs, PASSED, minutes=6, is_nightly_only=True),
         Step("keycloak", "make keycloak-test", inputs("tests/tests"), RUST_TESTS, minutes=3, is_nightly_only=True),
     ]
     return (replace(step, builds=ON_TESTS) for step in steps)
