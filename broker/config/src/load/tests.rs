@@ -17,7 +17,7 @@ pub(super) fn load_from(
     let folder = tempfile::tempdir().expect("a temp directory");
     let file = folder.path().join("chronik.yaml");
     std::fs::write(&file, yaml).expect("a temp file");
-    let file = Some(&*file).filter(|_| !yaml.is_empty());
+    let file = (!yaml.is_empty()).then_some(&*file);
     load(file, pairs(environment), pairs(command_line))
 }
 
