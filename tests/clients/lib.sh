@@ -17,9 +17,9 @@ free_port() {
   echo "$first"
 }
 
-# A cluster has a range of 100 ports. The two ranges above this broker's are for tests with a cluster of their own.
+# A cluster has a range of 100 ports. The eight ranges above this broker's are for tests with a cluster of their own.
 start_broker() {
-  base_port=$(free_port 300)
+  base_port=$(free_port 900)
   "$side" up --dir "$work/broker" --base-port "$base_port" >"$work/up" || { cat "$work/up"; exit 1; }
   # shellcheck disable=SC2034 # The scripts use it.
   bootstrap=$(sed -n 's/^bootstrap //p' "$work/up")

@@ -2,7 +2,14 @@
 
 import functools
 
-from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaException, Message, TopicPartition
+from confluent_kafka import (
+    OFFSET_BEGINNING,
+    Consumer,
+    ConsumerGroupTopicPartitions,
+    KafkaException,
+    Message,
+    TopicPartition,
+)
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.admin._metadata import PartitionMetadata
 from confluent_kafka.cimpl import NewTopic
@@ -53,7 +60,7 @@ class Cluster(SideCluster):
         settings = {"group.id": "reader", "enable.auto.commit": False, "enable.partition.eof": True}
         consumer = Consumer({"bootstrap.servers": self.bootstrap, **settings})
         unread = set(consumer.list_topics(topic, PATIENCE).topics[topic].partitions)
-        consumer.assign([TopicPartition(topic, index, 0) for index in unread])
+        consumer.assign([TopicPartition(topic, index, OFFSET_BEGINNING) for index in unread])
         records = []
         while unread:
             message = consumer.poll(PATIENCE)
