@@ -459,7 +459,7 @@ mod tests {
     use chronik_core::metadata::testing::node;
     use chronik_core::metadata::{ClusterVersion, Command};
     use chronik_core::stream::Acks;
-    use chronik_core::stream::testing::{batch, lead, registration};
+    use chronik_core::stream::testing::{batch, changed, lead, registration};
     use chronik_protocol::message;
     use futures::FutureExt;
     use kafka_wire::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -560,7 +560,8 @@ mod tests {
         chronik_core::stream::testing::append(&partition, batch(1), Acks::Leader)
             .expect("it is taken");
         test.node.flush();
-        lead(&partition, &registration(1, &[0, 1], &[0, 1]));
+        // In the epoch that the metadata has, because DeleteRecords commits its log start.
+        lead(&partition, &changed(registration(0, &[0, 1], &[0, 1])));
 
         let partitions = vec![message!(FetchPartition {
             fetch_offset: 1,
