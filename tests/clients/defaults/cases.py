@@ -46,11 +46,6 @@ class Case:
 
     def groups(self) -> list[tuple[Mode, Client]]:
         def exists(mode: Mode, client: Client) -> bool:
-            # These groups can still hang or skip records.
-            if client == Client("java", "consumer") and self.changes_topic_id and mode != Mode.STOPPED:
-                return False
-            if client.library == "kafkajs" and self.name.startswith(("records_deleted", "truncated")):
-                return False
             has_reset_policy = client.library in ("java", "librdkafka") and client.protocol != "share"
             return has_reset_policy or mode != Mode.NEVER_RESETS
 
