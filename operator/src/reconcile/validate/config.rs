@@ -9,7 +9,7 @@ use crate::admin::{AdminResponses, BrokerConnections};
 use crate::build::{DesiredCluster, broker_container, config};
 use crate::lifecycle::Problem;
 use crate::reconcile::common::error::ReconcileError;
-use crate::reconcile::common::memory::{ClusterMemory, deadline};
+use crate::reconcile::common::memory::{ClusterMemory, RefusedConfig, deadline};
 use crate::reconcile::common::reasons::CONFIG_REFUSED;
 use crate::reconcile::observe::dereference::ObservedObjects;
 
@@ -30,12 +30,31 @@ pub(crate) async fn check(
     observed: &ObservedObjects,
     desired: &DesiredCluster,
     responses: &AdminResponses,
+    memory: &mut ClusterMemory,
+) -> Result<Verdict, ReconcileError> {
+    let verdict = find_verdict(observed, desired, responses, memory).await?;
+    memory.refused_config = match &verdict {
+        Verdict::Refused(problem) => Some(RefusedConfig {
+            image: desired.image.clone(),
+            settings: desired.spec.config.clone(),
+            problem: problem.clone(),
+        }),
+        _ => None,
+    };
+    Ok(verdict)
+}
+
+async fn find_verdict(
+    observed: &ObservedObjects,
+    desired: &DesiredCluster,
+    responses: &AdminResponses,
     memory: &ClusterMemory,
 ) -> Result<Verdict, ReconcileError> {
     // Any broker will do, because all have the same version, or a refusal does not count.
     let (Some(connections), Some(node)) = (&memory.connections, responses.nodes.keys().next())
     else {
-        return Ok(former_refusal(observed).map_or(Verdict::Accepted, Verdict::Refused));
+        let refusal = former_refusal(observed, desired, memory);
+        return Ok(refusal.map_or(Verdict::Accepted, Verdict::Refused));
     };
     // Without an answer the file must not be written: a node that stops would not start again.
     let check_file = async |settings: &BTreeMap<String, String>| {
@@ -87,8 +106,19 @@ async fn accepts_dynamic_settings(
     accepted.map_err(|status| ReconcileError::CheckConfig(Box::new(status)))
 }
 
-/// A refusal of this spec counts while no broker answers. They read the configuration file when they start.
-fn former_refusal(observed: &ObservedObjects) -> Option<Problem> {
+/// A refusal of these settings counts while no broker answers. They read the configuration file when they start.
+/// The status has it for an operator that was restarted, and the memory for a spec in which other fields have changed.
+fn former_refusal(
+    observed: &ObservedObjects,
+    desired: &DesiredCluster,
+    memory: &ClusterMemory,
+) -> Option<Problem> {
+    if let Some(refused) = &memory.refused_config
+        && refused.image == desired.image
+        && refused.settings == desired.spec.config
+    {
+        return Some(refused.problem.clone());
+    }
     let reported = deadline::reported(&observed.cluster, CONFIG_REFUSED)?;
     Some(Problem {
         reason: CONFIG_REFUSED,

@@ -72,6 +72,14 @@ pub(crate) struct ClusterMemory {
     pub(crate) expandable: HashMap<String, (Timestamp, bool)>,
     /// Why the API server refused larger volumes, and when, by pool and volume.
     pub(crate) refused_growth: HashMap<(String, String), (Timestamp, String)>,
+    pub(crate) refused_config: Option<RefusedConfig>,
+}
+
+/// A `spec.config` that the brokers with this image have refused.
+pub(crate) struct RefusedConfig {
+    pub(crate) image: String,
+    pub(crate) settings: BTreeMap<String, String>,
+    pub(crate) problem: Problem,
 }
 
 /// What is known of the reclaim policies of a cluster's persistent volumes.

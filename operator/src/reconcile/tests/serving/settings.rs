@@ -119,6 +119,22 @@ async fn a_refusal_outlasts_the_operator_while_no_broker_answers() {
     assert_eq!(fixture.condition("Stalled"), "True ConfigRefused");
 }
 
+#[tokio::test]
+async fn a_refusal_outlasts_a_change_of_another_field_while_no_broker_answers() {
+    let fixture = start(durable()).await;
+    let file = fixture.server.list("configmaps");
+    fixture
+        .change(json!({ "config": { "num.partitons": "3" } }))
+        .await;
+    change(&fixture.server, "pods", "events-main-0", |it| {
+        it["status"] = json!({});
+    });
+    let spec = json!({ "config": { "num.partitons": "3" }, "deletionPolicy": "Delete" });
+    fixture.change(spec).await;
+    assert_eq!(fixture.server.list("configmaps"), file);
+    assert_eq!(fixture.condition("Stalled"), "True ConfigRefused");
+}
+
 /// The new image may know the name, so the roll begins. It stops at the first node if not.
 #[tokio::test]
 async fn an_unknown_name_beside_a_new_image_resets_nothing_while_the_roll_waits() {
