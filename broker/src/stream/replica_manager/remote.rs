@@ -111,7 +111,12 @@ pub async fn skip_recoveries(manager: Arc<ReplicaManager>, metadata: Arc<dyn Met
                 let each = skipped.iter().zip(outcomes.chunks(2));
                 for (recovery, _) in each.filter(|it| it.1.iter().all(Result::is_ok)) {
                     let (log, remote) = (recovery.partition().log(), recovery.remote_log());
-                    log.note_given_up_uploads(remote.offset_count(), remote.bytes);
+                    if remote.manifest.is_some() {
+                        log.note_given_up_uploads(remote.offset_count(), remote.bytes);
+                    } else {
+                        let partition = Arc::clone(recovery.partition());
+                        manager.end_recovery(partition, recovery.epoch()).await;
+                    }
                 }
             }
         }
@@ -121,13 +126,18 @@ pub async fn skip_recoveries(manager: Arc<ReplicaManager>, metadata: Arc<dyn Met
 
 fn skipping_commits(recovery: &LogRecovery) -> [RemoteCommit; 2] {
     let partition = recovery.partition();
-    // Otherwise the metadata has only a log start.
-    if recovery.remote_log().manifest.is_some() {
+    let remote = recovery.remote_log();
+    let drop = if let previous @ Some(_) = remote.manifest_object() {
         tracing::warn!(topic = %partition.topic(), partition = %partition.index(), "this node has no object store, so it leads without comparing its log with the uploaded one");
-    }
-    let drop = RemoteChange::Drop {
-        previous: recovery.remote_log().manifest_object(),
-        log_start: partition.offsets().log_start,
+        let log_start = partition.offsets().log_start;
+        RemoteChange::Drop {
+            previous,
+            log_start,
+        }
+    } else {
+        // The metadata has only a log start, as after DeleteRecords. A drop would begin a new leader epoch, in
+        // which the winner of an unclean election would wait for the replicas that are gone.
+        RemoteChange::LogStart(remote.log_start)
     };
     [RemoteChange::Recovered, drop].map(|change| RemoteCommit {
         partition: partition.id(),

@@ -494,3 +494,17 @@ fn rule_20_a_node_without_a_store_appends_nothing_below_the_committed_log_start(
     let receipt = append(&replica, batch(1), Acks::Leader).expect("it leads");
     assert_eq!(receipt.appended.base_offset, Offset::new(5));
 }
+
+#[test]
+fn a_log_start_without_uploads_does_not_end_the_epoch_of_an_unclean_election() {
+    let mut cluster = without_heir(false);
+    cluster.commit_records(8);
+    cluster.commit_remote(0, RemoteChange::LogStart(Offset::new(5)));
+    cluster.elect_heir();
+    let image = lead_without_store(&cluster);
+    let registration = image.partition(&cluster.partition).expect("it exists");
+    assert_eq!(registration.unclean_epoch, Some(registration.leader_epoch));
+    let replica = cluster.replica(HEIR).expect("it runs");
+    let receipt = append(&replica, batch(1), Acks::Leader).expect("it leads");
+    assert_eq!(receipt.appended.base_offset, Offset::new(5));
+}
