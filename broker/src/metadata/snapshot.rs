@@ -304,6 +304,7 @@ fn topic_to(topic: &Topic) -> proto::Topic {
         id: topic_id_to(topic.id),
         name: topic.name.to_string(),
         first_epoch: topic.first_epoch.get(),
+        restored_from: topic.restored_from.map(topic_id_to),
         partitions: topic
             .partitions
             .iter()
@@ -317,6 +318,7 @@ fn topic_from(message: proto::Topic) -> Result<Topic, DecodeError> {
         id: topic_id_from(&message.id)?,
         name: message.name.into(),
         first_epoch: message.first_epoch.try_into()?,
+        restored_from: (message.restored_from.as_deref().map(topic_id_from)).transpose()?,
         partitions: message
             .partitions
             .iter()

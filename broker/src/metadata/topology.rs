@@ -259,6 +259,8 @@ pub struct Topic {
     /// The leader epoch in which its partitions begin. Earlier ones are those of a deleted topic with
     /// this name, or from before a restore.
     pub first_epoch: LeaderEpoch,
+    /// The topic of which it is a restored copy. Offsets in any other namesake mean nothing here.
+    pub restored_from: Option<TopicId>,
 }
 
 impl Topic {

@@ -4,6 +4,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use chronik_base::ids::TopicPartition;
+use chronik_core::metadata::Image;
 use chronik_protocol::ErrorCode;
 
 use super::GroupCoordinator;
@@ -49,7 +51,7 @@ impl GroupCoordinator {
         let answers = self.high_watermarks.bounds(&image, &questions).await;
         for ((value, (id, _)), bounds) in values.into_iter().zip(questions).zip(answers) {
             let is_same_topic = value.topic_id.is_none_or(|it| it == id.topic);
-            let end = match bounds.epoch_end {
+            let end = match bounds.epoch_end.or_else(|| restored_end(&image, id)) {
                 Some(end) => end,
                 // A consumer that knows the epoch asks the leader itself. One offline partition should
                 // not keep it from the others, nor a tool from listing the group.
@@ -83,4 +85,11 @@ impl GroupCoordinator {
         let expire = |reply| GroupRequest::ExpireOffsets(Arc::clone(&records), reply);
         self.runtime.request_all(expire).await;
     }
+}
+
+/// Where a partition will end that is being restored. Its leader can't say so until it has downloaded it, and
+/// the group's other partitions should not wait for that.
+fn restored_end(image: &Image, id: TopicPartition) -> Option<i64> {
+    let log = (image.origin(&id).map(|it| &it.log)).or_else(|| image.remote_log(&id))?;
+    (image.is_being_restored(&id)).then(|| log.next_offset().get())
 }

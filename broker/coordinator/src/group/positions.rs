@@ -47,8 +47,11 @@ impl CommittedOffset {
         let Some(id) = key.partition_in(image) else {
             return self.topic_id.map_or(Position::Valid, |_| Position::Hidden);
         };
+        let original = image.topic_by_id(id.topic).and_then(|it| it.restored_from);
+        // Such as the topic that producers have created between a deletion and the restore.
+        let is_foreign = (self.topic_id).is_some_and(|it| it != id.topic && Some(it) != original);
         match self.position_epoch() {
-            Some(epoch) if Some(epoch) < divergence_epoch(image, id) => {
+            Some(epoch) if !is_foreign && Some(epoch) < divergence_epoch(image, id) => {
                 Position::UpToEndOf(id, epoch)
             }
             _ if self.topic_id.is_some_and(|it| it != id.topic) => Position::Void,

@@ -66,6 +66,7 @@ impl State {
         // The deleted topic may have had elections after the backup.
         let leader_epoch = leader_epoch.max(self.image.first_epoch_for(&new.name));
         self.create_topic(new)?;
+        let original = logs.first().map(|(partition, _)| partition.topic);
         for (partition, log) in logs {
             let id = TopicPartition { topic, ..partition };
             // A mark needs a record, and the objects are not this partition's yet.
@@ -85,6 +86,7 @@ impl State {
         let partitions: Vec<_> = partitions.collect();
         created.partitions = partitions.into_iter().collect();
         created.first_epoch = self.first_epoch_of_restored(leader_epoch);
+        created.restored_from = original.filter(|_| self.image.supports(Capability::FirstEpochs));
         self.insert_topic(created);
         Ok(())
     }
@@ -176,6 +178,7 @@ impl State {
             name: Arc::clone(&unplaced.name),
             partitions: partitions.into_iter().collect(),
             first_epoch: self.first_epoch_of_restored(unplaced.leader_epoch),
+            restored_from: None,
         })
     }
 }

@@ -37,6 +37,7 @@ impl State {
             name: Arc::clone(&name),
             partitions: partitions.into_iter().collect(),
             first_epoch,
+            restored_from: None,
         });
         if !new.configs.is_empty() {
             let settings: BTreeMap<String, String> = new.configs.into_iter().collect();
@@ -104,6 +105,7 @@ impl State {
             name: Arc::clone(&topic.name),
             partitions,
             first_epoch: topic.first_epoch,
+            restored_from: topic.restored_from,
         });
         Ok(Outcome::Done)
     }

@@ -19,9 +19,9 @@ impl GroupEntry {
         let Some(value) = self.offsets.get(key) else {
             // The topic that has taken the name may have more partitions.
             let id = key.partition_in(image)?;
-            let (_, sibling) = self.offsets.of_topic(&key.topic).next()?;
-            let is_of_deleted = sibling.topic_id.is_some_and(|it| it != id.topic);
-            return is_of_deleted.then(|| CommittedOffset {
+            let (_, sibling) = (self.offsets.of_topic(&key.topic))
+                .find(|(_, it)| it.topic_id.is_some_and(|it| it != id.topic))?;
+            return Some(CommittedOffset {
                 offset: 0,
                 leader_epoch: -1,
                 metadata: "".into(),

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use chronik_base::ids::LeaderEpoch;
-use chronik_core::metadata::{Command, ElectionKind};
+use chronik_base::ids::{LeaderEpoch, NodeId};
+use chronik_core::metadata::{Command, ElectionKind, NewTopic, RemoteLog, RestoreCommand};
 
 use super::*;
 use crate::group::positions::Position;
@@ -91,7 +91,7 @@ fn the_offsets_of_a_deleted_topic_are_hidden_until_another_takes_its_name() {
     );
 
     h.create_t(2, 2);
-    assert_eq!(h.valid_through(), Some(0));
+    assert_eq!(h.stored(0).map(|it| it.offset), Some(0));
     assert_eq!(
         h.stored(1).map(|it| it.offset),
         Some(0),
@@ -100,6 +100,39 @@ fn the_offsets_of_a_deleted_topic_are_hidden_until_another_takes_its_name() {
     assert_eq!(h.stored(2), None);
     h.commit_in_epoch(NO_MEMBER, 50, -1);
     assert_eq!(h.valid_through(), None, "an administrator has chosen it");
+}
+
+#[test]
+fn only_an_offset_in_the_original_counts_in_a_restored_topic() {
+    for is_replaced in [false, true] {
+        let mut h = Harness::with_topic();
+        h.cluster.own_store();
+        let original = h.cluster.first_partition_of("t");
+        h.commit_in_epoch(NO_MEMBER, 50, -1);
+        h.delete_t();
+        if is_replaced {
+            h.create_t(2, 1);
+            h.commit_in_epoch(NO_MEMBER, 70, -1);
+            h.delete_t();
+        }
+        h.cluster.done(Command::Restore(RestoreCommand::Topic {
+            topic: NewTopic {
+                name: "t".to_owned(),
+                id: Cluster::topic_id(3),
+                assignment: vec![vec![NodeId::new(0)]],
+                configs: Vec::new(),
+            },
+            leader_epoch: LeaderEpoch::FIRST.next(),
+            logs: vec![(original, RemoteLog::EMPTY)],
+        }));
+        h.publish();
+        let position = (h.stored(0).map(|it| it.offset), h.valid_through());
+        if is_replaced {
+            assert_eq!(position, (Some(0), None));
+        } else {
+            assert_eq!(position, (Some(50), Some(0)));
+        }
+    }
 }
 
 #[test]
@@ -137,7 +170,10 @@ fn members_without_epochs_are_rebalanced_and_their_late_commits_do_not_count() {
         h.cluster.apply(Command::ElectLeaders { kind, partitions });
         assert!(h.cluster.partition("t").unclean_epoch > Some(LeaderEpoch::FIRST));
     };
-    for diverge in [recreate as fn(&mut Harness), truncate] {
+    for (diverge, valid_through, offset) in [
+        (recreate as fn(&mut Harness), None, 0),
+        (truncate, Some(0), 100),
+    ] {
         // The coordinator sees the change, or is elected after it.
         for notice in [Harness::publish as fn(&mut Harness), Harness::restart] {
             let mut h = Harness::with_topic();
@@ -146,9 +182,10 @@ fn members_without_epochs_are_rebalanced_and_their_late_commits_do_not_count() {
             diverge(&mut h);
             notice(&mut h);
             h.commit_in_epoch((&member, generation), 100, -1);
-            assert_eq!(h.valid_through(), Some(0));
+            assert_eq!(h.valid_through(), valid_through);
+            assert_eq!(h.stored(0).map(|it| it.offset), Some(offset));
             h.commit_in_epoch((&member, generation), -1, -1);
-            assert_eq!(h.stored(0).map(|it| it.offset), Some(100));
+            assert_eq!(h.stored(0).map(|it| it.offset), Some(offset));
             assert_eq!(
                 h.heartbeat("g", generation, &member),
                 ErrorCode::RebalanceInProgress
