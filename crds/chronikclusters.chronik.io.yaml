@@ -173,62 +173,42 @@ spec:
                 properties:
                   advertised.listeners:
                     description: Set by the operator.
-                    maximum: 2147483647.0
-                    minimum: -2147483648.0
                     nullable: true
                     x-kubernetes-int-or-string: true
                   broker.id:
                     description: Set by the operator.
-                    maximum: 2147483647.0
-                    minimum: -2147483648.0
                     nullable: true
                     x-kubernetes-int-or-string: true
                   broker.rack:
                     description: Set by the operator.
-                    maximum: 2147483647.0
-                    minimum: -2147483648.0
                     nullable: true
                     x-kubernetes-int-or-string: true
                   default.replication.factor:
                     description: A number.
-                    maximum: 2147483647.0
-                    minimum: -2147483648.0
                     nullable: true
                     x-kubernetes-int-or-string: true
                   listeners:
                     description: Set by the operator.
-                    maximum: 2147483647.0
-                    minimum: -2147483648.0
                     nullable: true
                     x-kubernetes-int-or-string: true
                   log.dir:
                     description: Set by the operator.
-                    maximum: 2147483647.0
-                    minimum: -2147483648.0
                     nullable: true
                     x-kubernetes-int-or-string: true
                   log.dirs:
                     description: Set by the operator.
-                    maximum: 2147483647.0
-                    minimum: -2147483648.0
                     nullable: true
                     x-kubernetes-int-or-string: true
                   log.retention.ms:
                     description: A number.
-                    maximum: 2147483647.0
-                    minimum: -2147483648.0
                     nullable: true
                     x-kubernetes-int-or-string: true
                   min.insync.replicas:
                     description: A number.
-                    maximum: 2147483647.0
-                    minimum: -2147483648.0
                     nullable: true
                     x-kubernetes-int-or-string: true
                   node.id:
                     description: Set by the operator.
-                    maximum: 2147483647.0
-                    minimum: -2147483648.0
                     nullable: true
                     x-kubernetes-int-or-string: true
                 type: object

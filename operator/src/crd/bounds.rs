@@ -81,7 +81,8 @@ fn add_bounds_at(path: &str, schema: &mut JSONSchemaProps) {
     if let Some((_, min, max)) = RANGES.iter().find(|(end, ..)| path.ends_with(end)) {
         (schema.minimum, schema.maximum) = (Some(*min), Some(*max));
     }
-    if schema.x_kubernetes_int_or_string == Some(true) {
+    // Settings are read as text, and many need 64 bits.
+    if schema.x_kubernetes_int_or_string == Some(true) && !path.starts_with(".spec.config.") {
         bound_int_or_string(schema);
     }
     if LABEL_MAPS.iter().any(|end| path.ends_with(end))
