@@ -216,7 +216,7 @@ fn assert_refuses_impossible_values(server: &ApiServer) {
     };
     let assert_refusals = || {
         for (size, config, why) in [
-            ("16Mi", json!({}), "at least 256Mi"),
+            ("16Mi", json!({ "num.partitions": 1 }), "at least 256Mi"),
             (
                 "1Gi",
                 json!({ "default.replication.factor": 4 }),
