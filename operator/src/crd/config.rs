@@ -96,10 +96,13 @@ fn escaped(name: &str) -> String {
 fn number_rule(name: &str, condition: &str) -> Rule {
     let new = format!("self.config.{}", escaped(name));
     let old = format!("oldSelf.value().config.{}", escaped(name));
+    // Up to 1.34 at least, an optional `oldSelf` lacks its schema, so that its fields have their unescaped names.
+    let raw = "dyn(oldSelf.value().config)";
     Rule::new(format!(
         "!has(self.config) || !has({new}) || (type({new}) == int ? {new} < 0 : !{new}.matches('^[0-9]{{1,18}}$')) \
          || int({new}) {condition} \
-         || oldSelf.hasValue() && has(oldSelf.value().config) && has({old}) && {old} == {new}"
+         || oldSelf.hasValue() && has(oldSelf.value().config) \
+         && (has({old}) ? {old} == {new} : {raw}[?'{name}'].orValue('') == {new})"
     ))
     .optional_old_self(true)
 }
