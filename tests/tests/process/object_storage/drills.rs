@@ -251,7 +251,9 @@ fn one_command_brings_a_deleted_topic_back_with_its_offsets() {
     run(node, &format!("group reset billing --from-file {file}"));
     cluster.wait_until_in_sync(0, "again");
     // Each partition ends with the control record that clears the state of its producers.
-    let expected: Vec<_> = committed.iter().map(|(at, end)| (*at, end + 1)).collect();
+    let mut expected: Vec<_> = committed.iter().map(|(at, end)| (*at, end + 1)).collect();
+    // The group is at the start of the new `orders`.
+    expected.push((0, 0));
     wait_until("the commit of those records", || {
         group_offsets(node, "billing") == expected
     });

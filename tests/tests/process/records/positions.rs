@@ -98,6 +98,5 @@ fn a_group_reads_the_records_that_have_replaced_truncated_ones() {
     });
     // The group's offset is the end of the new log, too.
     cluster[third].produce("t", "x\ny\n");
-    let rest = run(&cluster[third], "consume t -G g -e", "");
-    assert_eq!(expect(rest, 0, &["continuing at offset 1"]), "x\ny\n");
+    assert_eq!(done(&cluster[third], "consume t -G g -e"), "x\ny\n");
 }
