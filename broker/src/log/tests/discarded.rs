@@ -4,6 +4,7 @@ use chronik_base::io::disk::sim::Damage;
 
 use super::*;
 use crate::log::files::read_small;
+use crate::wal::journal::ALIGNMENT;
 
 const LAST: &str = "the last record";
 
@@ -78,12 +79,13 @@ fn the_offsets_of_a_damaged_last_round_are_skipped_and_its_batch_is_set_aside() 
 #[test]
 fn no_offset_is_used_twice_whichever_byte_of_the_last_round_is_damaged() {
     let (_, _, value) = only_in_journal();
-    let round = value - value % crate::wal::journal::ALIGNMENT;
-    for byte in round..value + LAST.len() as u64 {
-        let (disk, path, _) = only_in_journal();
-        (disk.damage(&path, &Damage::FlipBit(byte * 8 + byte % 8))).expect("flipped");
+    for byte in 0..value % ALIGNMENT + LAST.len() as u64 {
+        let (disk, path, value) = only_in_journal();
+        // The number of earlier rounds depends on the timing of the WAL's threads.
+        let at = value - value % ALIGNMENT + byte;
+        (disk.damage(&path, &Damage::FlipBit(at * 8 + byte % 8))).expect("flipped");
         let (_, next) = next_offset(disk, true);
-        assert!(next >= 5, "byte {}: offset {next}", byte - round);
+        assert!(next >= 5, "byte {byte}: offset {next}");
     }
 }
 
