@@ -446,6 +446,9 @@ impl Scenario {
                 cleanup: CleanupPolicy::Never,
                 segment_ms: None,
             }],
+            // The run has clients and a check of its own.
+            producers: 0,
+            consumers: 0,
             faults,
             fault_period_ms: rng.random_range(4_000..9_000),
             max_fault_interval_ms: 2_500,

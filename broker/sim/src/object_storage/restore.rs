@@ -191,8 +191,13 @@ impl Workload {
                 response.map_err(|error| format!("OffsetFetch of {group}: {error:?}"))?;
             for partition in &response.topics[0].partitions {
                 let (index, actual) = (partition.partition_index, partition.committed_offset);
-                let expected = commits.get(&(group.clone(), index));
-                let expected = expected.filter(|_| self.exists(id)).map_or(-1, |it| *it);
+                let expected = if self.exists(id) {
+                    commits.get(&(group.clone(), index)).copied()
+                } else {
+                    // A reader of the deleted topic is at the start of the one that has taken its name.
+                    commits.keys().any(|it| it.0 == group).then_some(0)
+                };
+                let expected = expected.unwrap_or(-1);
                 if actual != expected {
                     let name = &plan.name;
                     return Err(format!(
