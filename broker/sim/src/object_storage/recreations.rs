@@ -10,6 +10,7 @@ use chronik_base::record::{BatchBuilder, Compression};
 use chronik_core::metadata::{Command, MetadataPlane as _, NewTopic};
 use chronik_core::planted_bugs::PlantedBug;
 use chronik_protocol::{ErrorCode, StrBytes, message};
+use chronik_remote::backup;
 use chronik_remote::restore::BackedUpTopic;
 use kafka_wire::fetch_request::{FetchPartition, FetchTopic};
 use kafka_wire::join_group_request::JoinGroupRequestProtocol;
@@ -103,7 +104,7 @@ impl Workload {
 
     async fn last_backup_of(&self, topic: TopicId) -> Option<BackedUpTopic> {
         let store = self.access.bucket.store.snapshot().store();
-        let last = self.access.bucket.kept().pop()?;
+        let last = backup::kept(&store).await.ok()?.pop()?;
         let image = self.cluster.newest_image()?;
         let found = BackedUpTopic::find(&store, &image, TOPIC, Some(last)).await;
         found.ok().filter(|it| it.topic.id == topic)
