@@ -155,7 +155,7 @@ test_releases_since!(
 );
 #[tokio::main(worker_threads = 2)]
 async fn a_cluster_of_mixed_versions_loses_no_record_in_partial_outages(
-    _: Release,
+    release: Release,
     earlier: &Path,
 ) {
     let Some(network) = Network::with_filters(3) else {
@@ -174,11 +174,13 @@ async fn a_cluster_of_mixed_versions_loses_no_record_in_partial_outages(
         network.drop_packets(sick, Some(condition));
         load.run_for(Duration::from_secs(5)).await;
         let status = block_in_place(|| wait_for("the status", || cluster.status_from(2)));
-        // The old node could not apply such a command.
-        assert_eq!(
-            status["nodes"][sick].get("degradation"),
-            Some(&serde_json::Value::Null)
-        );
+        if release < Release::V0_4 {
+            // The old node could not apply such a command.
+            assert_eq!(
+                status["nodes"][sick].get("degradation"),
+                Some(&serde_json::Value::Null)
+            );
+        }
         network.drop_packets(sick, None);
         wait_until_recovered(&cluster);
     }

@@ -1,6 +1,5 @@
 //! Topics that refuse records without a registered schema. `tests/clients` has the serializers.
 
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -9,7 +8,7 @@ use chronik_tests::clients::{create_consumer, create_producer, receive_records};
 use chronik_tests::console::{CONSOLE, ConsoleClient};
 use chronik_tests::raw_connection::{RawConnection, produce};
 use chronik_tests::registry::REGISTRY;
-use chronik_tests::{Cluster, Node, Release, WAIT_TIMEOUT, test_releases_since, wait_until};
+use chronik_tests::{Cluster, Node, Release, WAIT_TIMEOUT, wait_until};
 use rdkafka::consumer::Consumer as _;
 use rdkafka::producer::FutureRecord;
 
@@ -253,10 +252,14 @@ fn a_new_schema_is_never_refused_beside_a_flood_of_unknown_ids_or_in_a_failover(
     });
 }
 
-test_releases_since!(V0_3, the_setting_waits_for_the_upgrade);
-fn the_setting_waits_for_the_upgrade(_: Release, earlier: &Path) {
+#[test]
+fn the_setting_waits_for_the_upgrade() {
+    // The only release with a registry that does not have the setting.
+    let Some(earlier) = Release::V0_3.binary() else {
+        return;
+    };
     let mut cluster = Cluster::build(1, |_, node| node.set_all(&REGISTRY));
-    cluster[0].change_binary(Some(earlier.to_owned()));
+    cluster[0].change_binary(Some(earlier));
     cluster.start_all();
     assert_eq!(client(&cluster[0]).register("t-value", "a"), Ok(1));
     cluster[0].stop();
