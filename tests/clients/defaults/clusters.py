@@ -93,6 +93,8 @@ class Topic:
         plan = self.cluster.folder / f"{self.name}.json"
         plan.write_text(json.dumps({"partitions": [{"topic": self.name, "partition": 0, "replicas": replicas}]}))
         self.administer("cluster", "reassign", "start", str(plan))
+        # A restored partition begins with its leader alone in the ISR.
+        wait_until(f"node {replicas[0]} is in sync", lambda: replicas[0] in self.describe().isr)
         self.administer("cluster", "elect", f"{self.name}:0")
         wait_until(f"node {replicas[0]} leads", lambda: self.describe().leader == replicas[0])
 
