@@ -45,8 +45,8 @@ pub(crate) fn decode(spec: proto::MirrorSpec) -> Result<MirrorSpec, String> {
     Ok(spec)
 }
 
-/// The spec as the mirror of this name gets it: without what the cluster's version lacks. A mirror that
-/// has copied ACLs without requiring them goes on like that.
+/// The spec as the mirror of this name gets it: without what the cluster's version lacks. An existing
+/// mirror for which copying ACLs is optional keeps it optional.
 pub(crate) fn effective(mut spec: MirrorSpec, image: &Image, name: &str) -> MirrorSpec {
     let running = image.mirror(name).filter(|it| it.is_active());
     if let Some(running) = running.filter(|it| it.spec.copies_acls) {

@@ -178,7 +178,7 @@ impl Ownership {
             *last_success = began;
         }
         if self.state().is_ok() && result.as_ref().is_err_and(NotOwner::is_stopped) {
-            // `run` has to repeat the check, whoever has asked for this one.
+            // Wake `run` to retry the check, even if another caller triggered this one.
             self.check_now.notify_one();
         }
         if !keeps_state {

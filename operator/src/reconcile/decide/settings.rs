@@ -73,8 +73,8 @@ pub(crate) fn changes(
 /// The names to record: the settings in the spec, and those that still have to get their default.
 ///
 /// `changes` are those that the brokers have checked and accepted. Without them no name is added, because
-/// somebody else may have set it, and it would be reset when the spec is taken back. Nobody has done so in a
-/// cluster that has yet to form.
+/// another tool may have set that setting, and reverting the spec would reset it. A cluster that has not formed
+/// yet has no such settings.
 pub(crate) fn to_record(
     spec: &BTreeMap<String, String>,
     owned: &BTreeSet<String>,

@@ -76,8 +76,8 @@ pub(crate) async fn observe(
     Ok(())
 }
 
-/// The time that a machine has to return begins when an outage ends. Machines that vanish together were probably
-/// deleted by mistake, and whoever has brought back the first is about to bring back the others.
+/// The grace period of a missing machine starts when an outage ends. Machines that vanish together were probably
+/// deleted by mistake, so once the first is restored, the others are likely to follow.
 pub(crate) fn restart_grace_during_outage(state: &ClusterState, memory: &mut ClusterMemory) {
     if lifecycle::is_outage(state) {
         memory.machines.missing_since.clear();
