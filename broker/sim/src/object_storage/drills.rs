@@ -165,7 +165,7 @@ impl Workload {
     }
 }
 
-async fn latest(store: &Store) -> Result<BackupId, String> {
+pub(super) async fn latest(store: &Store) -> Result<BackupId, String> {
     let mut kept = backup::kept(store).await.map_err(|why| why.to_string())?;
     kept.pop().ok_or_else(|| "there is no backup".to_owned())
 }

@@ -10,7 +10,6 @@ use chronik_base::record::{BatchBuilder, Compression};
 use chronik_core::metadata::{Command, MetadataPlane as _, NewTopic};
 use chronik_core::planted_bugs::PlantedBug;
 use chronik_protocol::{ErrorCode, StrBytes, message};
-use chronik_remote::backup;
 use chronik_remote::restore::BackedUpTopic;
 use kafka_wire::fetch_request::{FetchPartition, FetchTopic};
 use kafka_wire::join_group_request::JoinGroupRequestProtocol;
@@ -27,7 +26,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::plan::PLAIN_TOPIC as TOPIC;
-use super::{STEP_TIMEOUT, Workload, step};
+use super::{STEP_TIMEOUT, Workload, drills, step};
 use crate::batches::{parse_batches, read_batches};
 use crate::clock::START_MS;
 use crate::requests::{OFFSETS_TOPIC, is_retriable, produce_request};
@@ -104,7 +103,7 @@ impl Workload {
 
     async fn last_backup_of(&self, topic: TopicId) -> Option<BackedUpTopic> {
         let store = self.access.bucket.store.snapshot().store();
-        let last = backup::kept(&store).await.ok()?.pop()?;
+        let last = drills::latest(&store).await.ok()?;
         let image = self.cluster.newest_image()?;
         let found = BackedUpTopic::find(&store, &image, TOPIC, Some(last)).await;
         found.ok().filter(|it| it.topic.id == topic)
